@@ -40,25 +40,18 @@
 /// The version of this build, with its commit if that is known.
 pub const VERSION: &str = env!("MAYFLY_VERSION");
 
-mod address;
-#[doc(hidden)]
-pub mod attachment;
 #[doc(hidden)]
 pub mod backup;
+#[doc(hidden)]
+pub mod base;
 mod cli;
 pub mod client;
 #[doc(hidden)]
 pub mod config;
 #[doc(hidden)]
 pub mod engine;
-mod error_code;
-#[doc(hidden)]
-pub mod glob;
-mod hashing;
 #[doc(hidden)]
 pub mod level;
-#[doc(hidden)]
-pub mod limits;
 #[doc(hidden)]
 pub mod logging;
 #[cfg(doc)]
@@ -70,24 +63,13 @@ pub mod node;
 pub mod numbers;
 pub mod raft;
 #[doc(hidden)]
-pub mod random;
-#[doc(hidden)]
-pub mod resp;
-#[doc(hidden)]
 pub mod shard;
 #[doc(hidden)]
-pub mod shared_bytes;
-#[doc(hidden)]
-pub mod signals;
-#[doc(hidden)]
 pub mod snapshot;
-mod sys;
 #[doc(hidden)]
-pub mod text_file;
+pub mod sys;
 #[doc(hidden)]
 pub mod tls;
-mod url;
-mod wire;
 
 pub use self::cli::main;
 #[doc(hidden)]

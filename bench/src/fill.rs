@@ -1,6 +1,6 @@
 //! Generates keys and documents, and fills a server with the keys that redis-benchmark's `-r` uses.
 
-use mayfly::random::Random;
+use mayfly::base::random::Random;
 
 use crate::client::Client;
 use crate::error::Result;

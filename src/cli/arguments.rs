@@ -7,7 +7,7 @@ use clap::Arg;
 use clap::builder::ArgAction;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
-use crate::address::userinfo;
+use crate::base::address::userinfo;
 use crate::config::units::Unit;
 use crate::config::{ConfigError, HostPort};
 

@@ -8,10 +8,10 @@ use super::arguments::Invalid;
 use super::fail;
 use crate::config::{NodeConfig, options};
 use crate::logging;
+use crate::node::host::signals::Signals;
 use crate::node::lifecycle::final_backup::Stop;
 use crate::node::lifecycle::preflight::{self, PreflightError};
 use crate::node::{self, NodeError};
-use crate::signals::Signals;
 
 /// EX_UNAVAILABLE of sysexits.h: the limit of `--join-attempts` was reached.
 const NOT_ADMITTED: u8 = 69;

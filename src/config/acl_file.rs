@@ -3,9 +3,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use crate::base::limits::ACL_FILE_BYTES_MAX;
 use crate::engine::state::acl::{Acl, AclError, parse_line};
-use crate::limits::ACL_FILE_BYTES_MAX;
-use crate::text_file;
+use crate::sys::text_file;
 
 /// The name and the rules of each user.
 pub type UserLines = Vec<(Vec<u8>, Vec<Vec<u8>>)>;

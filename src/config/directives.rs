@@ -25,8 +25,8 @@ use super::sharding::SHARDING;
 use super::tls::TLS;
 use super::units::Unit;
 use super::value::{Kind, Value, ValueError};
+use crate::base::hashing::SecretState;
 use crate::engine::base::settings::{DatabaseSetting, Setting, SettingKey};
-use crate::hashing::SecretState;
 
 /// One setting of a node.
 #[derive(Clone, Copy, Debug)]

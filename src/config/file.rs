@@ -16,9 +16,9 @@ use super::renames::RenameError;
 use super::secrets::shown;
 use super::settings::Settings;
 use super::value::ValueError;
+use crate::base::glob::{glob_match, is_glob};
 use crate::engine::state::acl::{Acl, AclError};
-use crate::glob::{glob_match, is_glob};
-use crate::text_file;
+use crate::sys::text_file;
 
 /// Maximum nesting of `include`. This also stops a file that includes itself.
 const INCLUDE_DEPTH_MAX: usize = 16;

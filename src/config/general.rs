@@ -5,7 +5,7 @@ use super::directives::{Directive as D, bytes, milliseconds, number, quantity, s
 use super::foreign::NO_DISK;
 use super::units::Unit;
 use super::value::Kind;
-use crate::limits::NET_CORES_MAX;
+use crate::base::limits::NET_CORES_MAX;
 use crate::net::ring::Io;
 
 const INT_MAX: i64 = i32::MAX as i64;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use super::directives::{self, Directive as D, Section::Network, number};
 use super::{BindAddress, Kind, NodeConfig, Settings};
-use crate::text_file;
+use crate::sys::text_file;
 
 pub(super) static HTTP: &[D] = &[
     D::at_start(

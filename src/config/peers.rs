@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 
 use super::SLOT_NAME_BYTES_MAX;
 use super::value::HostPort;
-use crate::limits::MEMBERS_MAX;
-use crate::text_file;
+use crate::base::limits::MEMBERS_MAX;
+use crate::sys::text_file;
 
 /// The node list, from the point of view of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,7 +5,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::sync::OnceLock;
 
 use super::directives::{DIRECTIVES, find};
-use crate::{address, sys};
+use crate::base::address;
+use crate::sys;
 
 static GIVEN: OnceLock<Vec<OsString>> = OnceLock::new();
 

@@ -11,10 +11,10 @@ use super::ignored::Explicit;
 use super::migration::replica_modules;
 use super::renames::Renames;
 use super::value::{BindAddress, Conflict, HostPort, Kind, OutputLimits, Value, ValueError};
+use crate::base::glob::{glob_match_nocase, is_glob};
+use crate::base::limits::CLIENTS_MEMORY_MIN;
 use crate::engine::base::settings::{self, DatabaseSetting, SettingValue};
 use crate::engine::types::modules::Modules;
-use crate::glob::{glob_match_nocase, is_glob};
-use crate::limits::CLIENTS_MEMORY_MIN;
 use crate::logging::Level;
 use crate::tls::SharedKeys;
 

@@ -2,8 +2,8 @@
 
 use super::directives::{Directive as D, Section::Cluster, seconds};
 use super::{HostPort, Kind, Settings};
+use crate::base::limits::{SHARD_NAME_BYTES_MAX, SHARDS_MAX};
 use crate::engine::keyspace::digest_of;
-use crate::limits::{SHARD_NAME_BYTES_MAX, SHARDS_MAX};
 use crate::shard::{ID_RECORD, InvalidSlots, LAYOUT_RECORD, SlotSet, is_valid_name};
 
 pub(super) static SHARDING: &[D] = &[

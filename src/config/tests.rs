@@ -5,7 +5,7 @@ use super::*;
 use crate::cli::local::options::{LocalConfig, Respawn};
 use crate::cli::{self, Tool};
 use crate::engine::base::settings;
-use crate::text_file::encodings;
+use crate::sys::text_file::encodings;
 
 fn node(line: &str) -> NodeConfig {
     match parse(line) {

@@ -8,7 +8,7 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::units::{NotWhole, Unit};
-use crate::address::{self, unbracketed};
+use crate::base::address::{self, unbracketed};
 use crate::engine::base::settings::{self, Kind as Scalar, SettingKey, SettingValue, parse_bytes};
 
 /// What a directive accepts.

@@ -6,13 +6,13 @@ use super::Engine;
 use super::command::lookup;
 use super::handlers::context::node_memory::MemoryHooks;
 use super::keyspace::{DefragCursor, EntryRef, Keyspace, WalkProgress};
+use crate::base::random::Random;
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::reply::{Protocol, Reply, ReplyBound};
 use crate::engine::command::batch::{Batch, Caller, Command};
 use crate::engine::export::transfer::payload::{read_argument, read_count};
 use crate::level::Level;
 use crate::numbers::MemberId;
-use crate::random::Random;
 
 /// The initial clock of a test engine. The value is arbitrary.
 pub const START_MS: u64 = 1_700_000_000_000;

@@ -67,7 +67,7 @@
 //! needs the feature comes after that entry in every log.
 //!
 //! The raise also waits until every member has the cluster key ([`Obstacle::Behind`]), and for
-//! [`LEVEL_WAIT_MS`](crate::limits::LEVEL_WAIT_MS) after a node has left, because it may return
+//! [`LEVEL_WAIT_MS`](crate::base::limits::LEVEL_WAIT_MS) after a node has left, because it may return
 //! with its old binary. `raft.upgrade hold` keeps a rollback possible for longer.
 //!
 //! PURE.

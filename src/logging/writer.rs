@@ -10,7 +10,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
 use std::time::Duration;
 
-use crate::limits::{LOG_FLUSH_TIMEOUT, LOG_QUEUE_BYTES_MAX};
+use crate::base::limits::{LOG_FLUSH_TIMEOUT, LOG_QUEUE_BYTES_MAX};
 use crate::sys;
 
 /// How soon to try again if the output is full and another process has made it non-blocking.

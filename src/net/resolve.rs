@@ -8,7 +8,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::address::split;
+use crate::base::address::split;
 
 /// A member's announced host name, and its IP address according to the cluster.
 pub type LearnedHost = (String, IpAddr);

@@ -53,7 +53,7 @@ use self::runtime::{keepalive, sentinels};
 use crate::config::NodeConfig;
 use crate::engine::base::pools::Pool;
 use crate::net::ring::{Interface, Io};
-use crate::signals::Signals;
+use crate::node::host::signals::Signals;
 use crate::sys::allocator::live_bytes;
 
 /// Runs the node until it is asked to stop.

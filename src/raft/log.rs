@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 
 use super::types::{Entry, EntryBody, Index, Millis, Payload, Term};
-use crate::limits::{APPEND_ENTRIES_MAX, APPEND_HEADER_BYTES_MAX};
+use crate::base::limits::{APPEND_ENTRIES_MAX, APPEND_HEADER_BYTES_MAX};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Log {
@@ -180,7 +180,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::Log;
-    use crate::limits::{APPEND_ENTRIES_MAX, APPEND_HEADER_BYTES_MAX};
+    use crate::base::limits::{APPEND_ENTRIES_MAX, APPEND_HEADER_BYTES_MAX};
     use crate::raft::testing::member;
     use crate::raft::types::{
         Configuration, ENTRY_HEADER_BYTES, Entry, EntryBody, Index, Member, MemberId, Term,

@@ -92,6 +92,7 @@ mod status;
 pub(crate) mod testing;
 mod transfer;
 pub mod types;
+pub(crate) mod wire;
 
 use std::sync::Arc;
 
@@ -109,9 +110,9 @@ use types::{
     Configuration, Entry, EntryBody, Index, Member, MemberId, Millis, Payload, Stream, Term, Ticket,
 };
 
-use crate::random::Random;
+use crate::base::random::Random;
 
-pub use crate::limits::MEMBERS_MAX;
+pub use crate::base::limits::MEMBERS_MAX;
 pub(crate) use bootstrap::decide_restore;
 pub use bootstrap::{
     Alone, Answer, Decision, FreshNode, Listened, OnTotalLoss, decide, decide_alone, seen,

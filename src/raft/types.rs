@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use rkyv::util::AlignedVec;
 
-use crate::attachment::Attachment;
-use crate::limits::MEMBERS_MAX;
-use crate::shared_bytes::SharedBytes;
+use crate::base::attachment::Attachment;
+use crate::base::limits::MEMBERS_MAX;
+use crate::base::shared_bytes::SharedBytes;
 
-pub use crate::limits::ENTRY_HEADER_BYTES;
+pub use crate::base::limits::ENTRY_HEADER_BYTES;
 pub use crate::numbers::{
     Boot, ClusterId, Index, MemberId, Millis, Round, Seq, Stream, Term, Ticket,
 };

@@ -10,7 +10,7 @@ use super::{
     Details, Health, Incarnation, Node, Outcome, Record, Refusal, Request, Shard, SlotSet, Stage,
     View, apply_ignoring_layout,
 };
-use crate::limits::SHARDS_MAX;
+use crate::base::limits::SHARDS_MAX;
 
 pub(crate) const LAYOUT_RECORD: &str = "_database-layout_";
 

@@ -8,7 +8,7 @@ use rkyv::util::AlignedVec;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::Refusal;
-use crate::limits::SHARD_MESSAGE_BYTES_MAX;
+use crate::base::limits::SHARD_MESSAGE_BYTES_MAX;
 
 pub fn encode<T>(value: &T) -> Vec<u8>
 where

@@ -5,7 +5,7 @@
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::{Outcome, Phase, Refusal, Request, Shard, SlotSet, View, is_valid_name};
-use crate::limits::{SHARD_TEXT_BYTES_MAX, SHARDS_MAX};
+use crate::base::limits::{SHARD_TEXT_BYTES_MAX, SHARDS_MAX};
 
 /// Slots of this shard that another one claims too.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq, Hash)]

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Health, Node, Record, Shard, View};
-use crate::address::host_of;
+use crate::base::address::host_of;
 
 fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.parse().is_ok_and(|ip: core::net::IpAddr| ip.is_loopback())

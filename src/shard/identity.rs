@@ -4,7 +4,7 @@
 //! forward such a record and never wait for it, so the id spreads with every view.
 
 use super::{Details, Incarnation, Record, Refusal, Shard, SlotSet, View};
-use crate::limits::SHARDS_MAX;
+use crate::base::limits::SHARDS_MAX;
 
 pub(crate) const ID_RECORD: &str = "_sharded-cluster-id_";
 

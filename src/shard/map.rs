@@ -4,7 +4,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use super::slots::{SLOT_COUNT, SlotSet};
 use super::view::is_valid_name;
-use crate::limits::SHARD_EPOCH_MAX;
+use crate::base::limits::SHARD_EPOCH_MAX;
 
 /// Orders the claims on a slot. Only the slot's owner raises it.
 pub type Epoch = u64;

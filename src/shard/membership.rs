@@ -5,7 +5,7 @@ use super::request::{Enrollment, Refusal};
 use super::slots::SlotSet;
 use super::view::{Details, Record, View, is_valid_name, raised};
 use super::{Phase, Shard, SlotMap};
-use crate::limits::SHARDS_MAX;
+use crate::base::limits::SHARDS_MAX;
 
 /// The progress of a shard that is joining. A round lasts for as long as the roster in its view
 /// stays the same, and is complete when every other shard has sent a view with that roster.

@@ -7,7 +7,9 @@ use super::map::{Claim, Epoch};
 use super::request::Refusal;
 use super::slots::SlotSet;
 use super::view::{Incarnation, JobId, View};
-use crate::limits::{SHARD_EPOCH_MAX, SHARD_HISTORY_MAX, SHARD_QUEUE_MAX, SHARD_TEXT_BYTES_MAX};
+use crate::base::limits::{
+    SHARD_EPOCH_MAX, SHARD_HISTORY_MAX, SHARD_QUEUE_MAX, SHARD_TEXT_BYTES_MAX,
+};
 
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Stage {

@@ -37,7 +37,7 @@ mod view;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::limits::SHARD_EPOCH_MAX;
+use crate::base::limits::SHARD_EPOCH_MAX;
 
 pub(crate) use agreement::{LAYOUT_RECORD, LayoutError, apply_with_keys};
 pub use codec::{decode, encode};

@@ -4,7 +4,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use super::slots::SlotSet;
 use super::view::{Details, Incarnation, JobId, View, is_valid_name};
-use crate::limits::SHARDS_MAX;
+use crate::base::limits::SHARDS_MAX;
 
 /// How a cluster becomes a shard.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq, Hash)]

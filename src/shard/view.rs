@@ -4,7 +4,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use super::map::{Epoch, SlotMap};
 use super::slots::SlotSet;
-use crate::limits::{
+use crate::base::limits::{
     SHARD_EPOCH_MAX, SHARD_INITIAL_RANGES_MAX, SHARD_NAME_BYTES_MAX, SHARD_NODES_MAX,
     SHARD_TEXT_BYTES_MAX, SHARDS_MAX,
 };

@@ -13,8 +13,8 @@ use crate::engine::base::records::Malformed;
 use crate::engine::export::records::Records;
 use crate::numbers::{Index, MemberId, Seq, Term};
 use crate::raft::types::Payload;
+use crate::raft::wire::WireConfiguration;
 use crate::raft::{SnapshotState, Watermark};
-use crate::wire::WireConfiguration;
 
 use super::handovers::HandoversSection;
 use super::hotkeys::HotkeysSection;

@@ -2,8 +2,8 @@
 
 use rkyv::{Archive, Serialize};
 
+use crate::base::limits::QUARANTINED_MAX;
 use crate::engine::state::quarantine::{Quarantine, Request};
-use crate::limits::QUARANTINED_MAX;
 
 use super::format::SnapshotError;
 

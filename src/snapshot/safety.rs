@@ -3,11 +3,11 @@
 use rkyv::{Archive, Serialize};
 
 use super::format::SnapshotError;
+use crate::base::limits::MEMBERS_MAX;
 use crate::engine::Engine;
 use crate::engine::base::ceiling::{Ceiling, MemoryReport};
 use crate::engine::base::reservations::{ArchivedReservations, Reservations};
 use crate::engine::keyspace::Keyspace;
-use crate::limits::MEMBERS_MAX;
 use crate::numbers::MemberId;
 
 #[derive(Archive, Serialize)]

@@ -5,9 +5,9 @@ use std::mem;
 use rkyv::{Archive, Serialize};
 
 use super::format::{CHUNK_BYTES, SnapshotError};
+use crate::base::limits::DIRECTORY_BYTES_MAX;
 use crate::engine::state::pubsub::Topic;
 use crate::engine::state::pubsub::directory::{Directory, Owner, Row};
-use crate::limits::DIRECTORY_BYTES_MAX;
 use crate::numbers::MemberId;
 
 #[derive(Archive, Serialize)]

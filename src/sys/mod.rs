@@ -14,6 +14,7 @@ pub mod lua;
 pub(crate) mod page_limit;
 mod prefetch;
 mod streaming;
+pub mod text_file;
 mod threads;
 pub(crate) mod vector;
 

@@ -11,7 +11,7 @@ use rustls::sign::CertifiedKey;
 use super::TlsError;
 use super::algorithms::{SUPPORTED, signing_key};
 use super::x509::{Certificate, split_trusted};
-use crate::text_file;
+use crate::sys::text_file;
 
 /// The maximum file size. The bundle of all public CAs is about 256 KiB.
 const FILE_BYTES_MAX: u64 = 16 << 20;

@@ -1,10 +1,10 @@
 //! Seeded random choices. The same seed makes the same choices, but their effect depends on timing.
 
-pub struct Random(mayfly::random::Random);
+pub struct Random(mayfly::base::random::Random);
 
 impl Random {
     pub fn new(seed: u64) -> Self {
-        Self(mayfly::random::Random::new(seed))
+        Self(mayfly::base::random::Random::new(seed))
     }
 
     pub fn below(&mut self, bound: usize) -> usize {

@@ -9,7 +9,7 @@ const COLUMNS_MAX: usize = 100;
 
 /// Folders and files without I/O, clocks, ambient randomness and runtimes.
 pub const PURE: [&str; 19] = [
-    "src/address.rs",
+    "src/base/address.rs",
     "src/backup/cold_start/",
     "src/raft/",
     "src/cli/shard/plan/",
@@ -20,14 +20,14 @@ pub const PURE: [&str; 19] = [
     "src/node/memory/rule/",
     "src/net/resp/",
     "src/net/frame/",
-    "src/wire.rs",
+    "src/raft/wire.rs",
     "src/numbers.rs",
-    "src/random.rs",
-    "src/resp.rs",
-    "src/attachment.rs",
-    "src/shared_bytes.rs",
+    "src/base/random.rs",
+    "src/base/resp.rs",
+    "src/base/attachment.rs",
+    "src/base/shared_bytes.rs",
     "src/level/",
-    "src/limits.rs",
+    "src/base/limits.rs",
 ];
 
 /// Modules of `std` that pure modules must not use, in any form of import.

@@ -11,9 +11,9 @@ const PURE_FILES: [&str; 9] = [
     "src/snapshot/writer.rs",
     "src/net/resp/parse/mod.rs",
     "src/net/frame/mod.rs",
-    "src/wire.rs",
+    "src/raft/wire.rs",
     "src/numbers.rs",
-    "src/limits.rs",
+    "src/base/limits.rs",
 ];
 
 /// The rules that `text` at `path` breaks, as `line: rule`.
@@ -101,7 +101,7 @@ fn pure_modules_name_nothing_impure() {
 
 #[test]
 fn the_runtime_is_named_in_net_and_node_only() {
-    breaks("src/glob.rs", "use glommio::timer::sleep;", "glommio outside");
+    breaks("src/base/glob.rs", "use glommio::timer::sleep;", "glommio outside");
     keeps("src/node/cores/mod.rs", "use glommio::timer::sleep;");
 }
 

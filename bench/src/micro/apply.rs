@@ -1,5 +1,6 @@
 //! Measures command execution, from a log entry's archive to the encoded replies.
 
+use mayfly::base::random::Random;
 use mayfly::engine::Engine;
 use mayfly::engine::base::reply::{Protocol, Reply};
 use mayfly::engine::command::batch::{ArchivedBatch, Batch};
@@ -8,7 +9,6 @@ use mayfly::engine::keyspace::Deadline;
 use mayfly::node::apply_role::StateMachine;
 use mayfly::numbers::{Index, MemberId, Seq, Term};
 use mayfly::raft::types::{Entry, EntryBody, Payload};
-use mayfly::random::Random;
 use mayfly::snapshot;
 
 use crate::error::Result;

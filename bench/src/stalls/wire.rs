@@ -4,7 +4,7 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
 
-use mayfly::resp::Header;
+use mayfly::base::resp::Header;
 
 /// The timeout for a reply.
 const ANSWER_TIME: Duration = Duration::from_secs(120);

@@ -3,7 +3,7 @@
 //! Most loads only count replies, so the scanner builds no values. It tracks only how many elements
 //! remain in an aggregate and how many bytes in a bulk string. Supports RESP2 and RESP3.
 
-use mayfly::resp::Header;
+use mayfly::base::resp::Header;
 use memchr::memchr;
 
 /// How much of a reply's start the caller sees: enough for an error text, a number, or a marker at

@@ -234,7 +234,7 @@ fn split(text: &str) -> Result<Vec<String>, &'static str> {
 impl WorkloadFile {
     pub fn read(path: &Path) -> Result<Self, MixError> {
         let name = path.display().to_string();
-        match mayfly::text_file::read_lossy(path) {
+        match mayfly::sys::text_file::read_lossy(path) {
             Ok(text) => Self::parse(&name, &text),
             Err(source) => Err(MixError::Read { path: name, source }),
         }

@@ -6,8 +6,8 @@
 use std::cmp::Reverse;
 
 use super::File;
+use crate::base::limits::SHARD_INITIAL_RANGES_MAX;
 use crate::engine::export::rdb::facts::ShardMap;
-use crate::limits::SHARD_INITIAL_RANGES_MAX;
 use crate::numbers::Millis;
 use crate::shard::{Claim, SlotSet};
 

@@ -14,7 +14,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use super::{list, names, omissions, read_manifest, verify};
 use crate::backup::cold_start::{File, Inventory, Placement, SKEW_MS_MAX, Source, State};
 use crate::shard::SlotSet;
-use crate::text_file;
+use crate::sys::text_file;
 
 /// Where `redis-cli --cluster backup` lists the nodes.
 const REDIS_NODES: &str = "nodes.json";

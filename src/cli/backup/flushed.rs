@@ -7,9 +7,9 @@ use super::Result;
 use super::source::{call, receive};
 use crate::client::{Client, Reply};
 use crate::engine::state::flushes::FlushKind;
+use crate::node::host::signals::Signals;
 use crate::node::overview::{Info, part};
 use crate::numbers::Millis;
-use crate::signals::Signals;
 
 /// What one node has kept of the databases that one log entry has flushed. That may be only the
 /// record.

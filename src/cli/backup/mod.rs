@@ -25,9 +25,9 @@ use self::options::BackupCommand;
 use self::source::{Cluster, Entry};
 use self::store::Partial;
 use crate::engine::export::rdb::backup::Mark;
+use crate::node::host::signals::Signals;
 use crate::node::runtime::bus::is_marked_as_shard;
 use crate::shard::SlotSet;
-use crate::signals::Signals;
 
 /// For how long the shards are tried again while that saves no further slot, and how often. A
 /// handover, or a migration that has aborted a download, is over by then.

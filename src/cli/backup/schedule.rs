@@ -11,11 +11,11 @@ use super::watch::{POLL_INTERVAL, Watch, poll};
 use super::{Error, Result, back_up, report, save_node, store, warn};
 use crate::client::Client;
 use crate::engine::export::rdb::backup::Mark;
+use crate::node::host::signals::Signals;
 use crate::node::overview::Info;
 use crate::node::runtime::backups::phase;
 use crate::numbers::ClusterId;
 use crate::shard::SlotSet;
-use crate::signals::Signals;
 
 /// The initial and the maximum backoff after a backup has failed.
 const BACKOFF: Duration = Duration::from_secs(1);

@@ -7,15 +7,15 @@ use rkyv::util::AlignedVec;
 
 use super::source::{call, check, progress_bar};
 use super::{Error, Result};
+use crate::base::limits::SNAPSHOT_PIECE_BYTES;
 use crate::client::Client;
 use crate::client::Reply::{Array, Bulk, Integer};
 use crate::engine::Engine;
 use crate::engine::export::rdb::backup::Mark;
 use crate::engine::export::rdb::{FieldDeadlines, FileWriter};
 use crate::level::Level;
-use crate::limits::SNAPSHOT_PIECE_BYTES;
+use crate::node::host::signals::Signals;
 use crate::raft::types::Payload;
-use crate::signals::Signals;
 use crate::snapshot::{ReadProgress, Reader};
 
 /// The INFO field with the databases that were flushed after a node's snapshot.

@@ -10,17 +10,17 @@ use super::flushed::{KeptFlush, survey};
 use super::options::BackupCommand;
 use super::snapshot::FLUSHED;
 use super::{Error, Result, warn};
+use crate::base::limits::REPLICA_TIMEOUT_MS;
 use crate::client::{Client, ClientError, Reply};
 use crate::engine::export::rdb::backup::Mark;
 use crate::engine::state::flushes::FlushKind;
-use crate::limits::REPLICA_TIMEOUT_MS;
+use crate::node::host::signals::Signals;
 use crate::node::overview::{
     Dial, Info, Member, Overview, Role, SECTIONS, Survey, member_addresses, part,
 };
 use crate::node::runtime::contact::Unreachable;
 use crate::numbers::ClusterId;
 use crate::shard::SlotSet;
-use crate::signals::Signals;
 use crate::tls::Mismatch;
 
 /// The length of the mark that ends a download.

@@ -3,11 +3,11 @@
 
 use super::source::{Primary, READER_RULES, Server, Source};
 use super::store::{KeyCount, KeyCounts, number};
+use crate::base::error_code::ErrorCode;
 use crate::cli::job::console::Console;
 use crate::cli::job::{Error, Result};
 use crate::client::{Reply, encode};
 use crate::engine::base::settings::DATABASES_MAX;
-use crate::error_code::ErrorCode;
 use crate::node::import::sample::{Sampled, scan};
 
 /// No server has this database, so one that accepts it ignores SELECT.

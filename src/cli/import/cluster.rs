@@ -1,7 +1,7 @@
 //! The cluster that receives the data. An unsharded cluster is one shard without a name.
 
 use super::store::{Request, Store, items, key_counts, parse, total};
-use crate::address;
+use crate::base::address;
 use crate::cli::job::console::Console;
 use crate::cli::job::links::{Links, Node};
 use crate::cli::job::{Error, Result, count};

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use crate::base::random::Random;
 use crate::cli::job::{Error, Result};
 use crate::client::{self, Reply};
 use crate::engine::Engine;
@@ -14,7 +15,6 @@ use crate::engine::keyspace::digest_of;
 use crate::level::{Feature, Level};
 use crate::node::overview::{Info, part};
 use crate::numbers::Millis;
-use crate::random::Random;
 
 /// The most keys in one pipeline.
 pub const BATCH_KEYS: usize = 1000;

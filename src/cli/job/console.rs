@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use super::{Error, Job, Result};
-use crate::signals::Signals;
+use crate::node::host::signals::Signals;
 use crate::sys;
 
 /// The pause between two looks at the cluster.

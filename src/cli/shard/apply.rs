@@ -6,14 +6,14 @@
 use std::io;
 
 use super::rebalance::read_all;
+use crate::base::limits::SHARD_MESSAGE_BYTES_MAX;
 use crate::cli::job::console::Console;
 use crate::cli::job::links::{Links, Node};
 use crate::cli::job::{Error, Result, count};
 use crate::client::Reply;
 use crate::config::is_of_cluster;
-use crate::limits::SHARD_MESSAGE_BYTES_MAX;
 use crate::node::overview::Info;
-use crate::text_file;
+use crate::sys::text_file;
 
 /// A supported command.
 struct Change<'a> {

@@ -2,10 +2,10 @@
 
 use clap::{Arg, ArgMatches, value_parser};
 
+use crate::base::limits::SHARD_NAME_BYTES_MAX;
 use crate::cli::arguments::{address, flag, option};
 use crate::cli::job;
 use crate::engine::base::settings::DatabaseSetting;
-use crate::limits::SHARD_NAME_BYTES_MAX;
 use crate::shard::{ID_RECORD, LAYOUT_RECORD, is_valid_name};
 
 #[derive(Clone, Debug)]

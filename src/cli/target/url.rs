@@ -1,9 +1,10 @@
 //! The URLs and addresses that name a tool's nodes. No error quotes its input, which may hold a
 //! password.
 
+use crate::base::address;
+use crate::client::url;
+pub(crate) use crate::client::url::split_scheme;
 use crate::config::HostPort;
-pub(crate) use crate::url::split_scheme;
-use crate::{address, url};
 
 #[derive(Clone, Debug)]
 pub struct Url {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::pools::Pools;
-use crate::limits::{
+use crate::base::limits::{
     EVICTION_SLACK_BYTES, EVICTION_SLACK_SHARE, HEADROOM_BYTES_MIN, NODE_BYTES, RING_BYTES,
 };
 use crate::numbers::MemberId;

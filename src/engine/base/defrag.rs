@@ -19,7 +19,7 @@ use std::collections::VecDeque;
 use std::mem;
 
 use super::bytes::SmallBytes;
-use crate::shared_bytes::SharedBytes;
+use crate::base::shared_bytes::SharedBytes;
 
 /// Larger blocks have pages of their own, so moving them frees nothing.
 const BLOCK_BYTES_MAX: usize = 512 << 10;

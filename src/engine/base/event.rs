@@ -3,7 +3,7 @@
 use bitflags::bitflags;
 
 use super::bytes::SmallBytes;
-use crate::limits::PUBLISHED_BYTES_MAX;
+use crate::base::limits::PUBLISHED_BYTES_MAX;
 
 bitflags! {
     /// The flags of `notify-keyspace-events`: which event classes to publish, and on which

@@ -188,7 +188,7 @@ mod tests {
 
     #[test]
     fn the_conversion_of_notations_is_skipped_only_if_it_changes_nothing() {
-        let mut random = crate::random::Random::new(1);
+        let mut random = crate::base::random::Random::new(1);
         for _ in 0..50_000 {
             let text = format!("{}e-{}", random.next() >> random.below(64), random.below(24));
             let value: f64 = text.parse().unwrap();

@@ -4,7 +4,7 @@
 //! [ceiling](super::ceiling) instead, and changing such a bound needs a new level.
 
 use super::error::CommandError;
-use crate::limits::{
+use crate::base::limits::{
     EVICTION_SLACK_BYTES, INFLIGHT_BYTES_MAX, LOG_MEMORY_SHARE, MEMORY_RESERVE_BYTES_MAX,
     MEMORY_RESERVE_SHARE, OUTPUT_MEMORY_SHARE, PUBLISHED_BYTES_MAX, QUERY_MEMORY_SHARE,
     REPLICA_WINDOW_BYTES, SHARD_BACKLOG_BYTES_MAX, UNCOMMITTED_MEMORY_SHARE,

@@ -8,8 +8,8 @@ use smallvec::SmallVec;
 
 use super::error::CommandError;
 use super::number::format_double;
-use crate::limits::{REPLY_UNCHECKED_BYTES, SHORT_REPLY_BYTES};
-use crate::shared_bytes::SharedBytes;
+use crate::base::limits::{REPLY_UNCHECKED_BYTES, SHORT_REPLY_BYTES};
+use crate::base::shared_bytes::SharedBytes;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Protocol {
@@ -560,7 +560,7 @@ impl Reply {
 
 /// The length of the first reply in `bytes`. Precondition: a [`Reply`] wrote them.
 pub fn first_reply_len(bytes: &[u8]) -> usize {
-    crate::resp::reply_len(bytes).expect("invariant: a whole reply")
+    crate::base::resp::reply_len(bytes).expect("invariant: a whole reply")
 }
 
 /// A position in a reply. See [`Reply::defer`].

@@ -6,7 +6,7 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::limits::{MEMBERS_MAX, NET_CORES_MAX};
+use crate::base::limits::{MEMBERS_MAX, NET_CORES_MAX};
 use crate::numbers::MemberId;
 
 /// No sum of all reservations overflows.

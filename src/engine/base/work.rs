@@ -3,7 +3,7 @@
 use std::cell::Cell;
 
 use super::error::CommandError;
-use crate::glob;
+use crate::base::glob;
 
 /// Bytes copied or hashed per step. The cost of copying into new memory is dominated by page
 /// faults.

@@ -3,7 +3,7 @@
 
 use super::batch::Command;
 use super::{CommandSpec, Flags, spec};
-use crate::attachment::ATTACHED_LEN_MIN;
+use crate::base::attachment::ATTACHED_LEN_MIN;
 
 /// The overhead of a key with a TTL, and the usual one of an element.
 const KEY_BYTES: usize = 64;

@@ -7,11 +7,11 @@ use std::sync::OnceLock;
 
 use super::table::{self, resolve_at};
 use super::{Begin, CommandSpec, Find, Flags, Keys, categories, key_accesses, lookup, spec};
+use crate::base::glob::glob_match_nocase;
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::Reply;
 use crate::engine::types::modules::{Module, Modules};
-use crate::glob::glob_match_nocase;
 use crate::level::Level;
 
 /// Answers COMMAND or one of its subcommands. Returns `None` for the subcommands that return
@@ -34,7 +34,7 @@ pub fn answer(
 }
 
 /// COMMAND without arguments, at the highest level. Many cluster clients send it on connecting, so
-/// each protocol's reply is rendered once. Both are part of [`crate::limits::NODE_BYTES`].
+/// each protocol's reply is rendered once. Both are part of [`crate::base::limits::NODE_BYTES`].
 pub(crate) fn whole_table(reply: &mut Reply) {
     static RENDERED: [OnceLock<Box<[u8]>>; 2] = [const { OnceLock::new() }; 2];
     let protocol = reply.protocol;

@@ -4,13 +4,13 @@ use indexmap::IndexSet;
 
 use super::Context;
 use super::options::negatable;
+use crate::base::hashing::SecretState;
+use crate::base::random::Random;
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::integer;
 use crate::engine::base::reply::Reply;
-use crate::hashing::SecretState;
-use crate::random::Random;
 
 /// Redis's default COUNT for a scan.
 pub(crate) const SCAN_COUNT: usize = 10;

@@ -1,13 +1,13 @@
 //! LOLWUT: draws a swarm of mayflies over water, with the version below.
 
 use super::Context;
+use crate::base::random::Random;
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
 use crate::engine::command::Cost::Linear;
 use crate::engine::command::{Categories, CommandSpec, Docs, Flags, Forward, Keys};
 use crate::level::Level;
-use crate::random::Random;
 
 /// The size of a picture, in characters.
 const COLUMNS: usize = 64;

@@ -13,8 +13,8 @@ use hashbrown::HashTable;
 
 use super::events::Changed;
 use super::slots::Hidden;
+use crate::base::limits::{WATCHED_BYTES_MAX, WATCHED_KEYS_MAX};
 use crate::engine::base::bytes::SmallBytes;
-use crate::limits::{WATCHED_BYTES_MAX, WATCHED_KEYS_MAX};
 use crate::numbers::MemberId;
 
 /// Identifies a client within the cluster: the member it is connected to, and its session number

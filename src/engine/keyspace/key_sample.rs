@@ -11,10 +11,10 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use super::{EntryRef, Keyspace};
+use crate::base::random::Random;
 use crate::engine::types::string::Digits;
 use crate::engine::types::string::compression::{SAMPLE_BYTES, estimate};
 use crate::engine::types::value::ValueRef;
-use crate::random::Random;
 
 /// With the names, a full sample takes about 2 MiB. It estimates a tenth of the data with a
 /// standard error of about 4 %.

@@ -32,13 +32,13 @@ mod usage;
 
 use std::cell::Cell;
 
+use crate::base::shared_bytes::SharedBytes;
 use crate::engine::base::deadline::StoredDeadline;
 use crate::engine::base::steps::Steps;
 use crate::engine::types::encoding_limits::EncodingLimits;
 use crate::engine::types::hyperloglog::Estimates;
 use crate::numbers::Millis;
 use crate::shard::Layout;
-use crate::shared_bytes::SharedBytes;
 use databases::{Database, Databases};
 use entry::Stamp;
 pub use entry::{Entry, EntryRef};

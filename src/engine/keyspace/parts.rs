@@ -10,9 +10,9 @@
 use std::hash::{Hash, Hasher};
 
 use super::{Databases, EntryRef};
+use crate::base::limits::{PART_BYTES, PART_ITEMS_MAX, PART_VALUE_BYTES_MAX};
 use crate::engine::keyspace::entry::Deadlines;
 use crate::engine::types::value::ValueRef;
-use crate::limits::{PART_BYTES, PART_ITEMS_MAX, PART_VALUE_BYTES_MAX};
 
 /// One of `1 << bits` parts. Successive rounds cycle through them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

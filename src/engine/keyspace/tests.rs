@@ -3,9 +3,9 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use proptest::prelude::*;
 
 use super::{Deadline, Keyspace};
+use crate::base::random::Random;
 use crate::engine::types::string::StringValue;
 use crate::engine::types::value::{Readable, Value, ValueRef};
-use crate::random::Random;
 
 fn keyspace() -> Keyspace {
     let mut keyspace = Keyspace::new(1);

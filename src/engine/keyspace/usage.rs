@@ -16,9 +16,9 @@ use std::cell::Cell;
 
 use super::Stamp;
 use super::adaptive::Adaptive;
+use crate::base::random::Random;
 use crate::engine::base::settings::{SettingKey, Settings};
 use crate::numbers::Millis;
-use crate::random::Random;
 
 /// The bits of an entry's stamp that hold LRU/LFU data. The rest hold its version.
 pub(crate) const USAGE_BITS: u32 = 20;

@@ -1,6 +1,7 @@
 //! Runs the requests of a batch. A request is a command, or a whole transaction.
 
 use super::{Engine, Ran};
+use crate::base::random::Random;
 use crate::engine::base::reply::{Reply, ReplyRoom};
 use crate::engine::base::work::Work;
 use crate::engine::command::CommandId;
@@ -9,7 +10,6 @@ use crate::engine::command::prefetch::Prefetched;
 use crate::engine::handlers::Context;
 use crate::engine::script::{ScriptFlags, next_function};
 use crate::numbers::Millis;
-use crate::random::Random;
 
 /// The capacity that the scratch buffer for discarded replies keeps between batches.
 const DISCARDED_REPLY_BYTES_MAX: usize = 64 << 10;

@@ -28,6 +28,7 @@ use self::unit::is_unit;
 use super::command::stat_count;
 use super::keyspace::{Keyspace, SessionId};
 use super::script::Runtime;
+use crate::base::random::Random;
 use crate::engine::base::ceiling::Ceiling;
 use crate::engine::base::reply::{Reply, ReplyBound};
 use crate::engine::base::settings::Settings;
@@ -56,7 +57,6 @@ use crate::engine::state::timing::{Notable, Thresholds};
 use crate::engine::state::tracking::{self, Tracking};
 use crate::level::Level;
 use crate::numbers::{MemberId, Millis};
-use crate::random::Random;
 use crate::sys::{codec, decoded};
 
 /// The state machine of one node: the [`Replicated`] state, to which it dereferences, and the

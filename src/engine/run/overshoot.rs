@@ -4,9 +4,9 @@
 //! lowered, is left to the leader, which evicts by the policy and in small steps.
 
 use super::Engine;
+use crate::base::limits::FORCED_EVICTION_BYTES;
+use crate::base::random::Random;
 use crate::engine::handlers::context::dispatch::propagate;
-use crate::limits::FORCED_EVICTION_BYTES;
-use crate::random::Random;
 
 impl Engine {
     /// Ends a batch that [`Engine::begin_batch`] started.

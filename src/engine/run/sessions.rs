@@ -1,6 +1,7 @@
 //! Runs the requests of a batch that has [notes](crate::engine::state::sessions::notes).
 
 use super::{Engine, Progress, Quota, Ran};
+use crate::base::random::Random;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::reply::{Protocol, Reply, ReplyBound};
 use crate::engine::command::batch::Command;
@@ -13,7 +14,6 @@ use crate::engine::state::sessions::Adoption;
 use crate::engine::state::sessions::notes::{Address, Event, Note, Notes, Span, Subject};
 use crate::engine::state::sessions::receipts::{NOT_RUN, reply_bytes_max};
 use crate::numbers::{MemberId, Millis};
-use crate::random::Random;
 
 /// The most memory for receipts, and for sessions, whatever the memory limit.
 const BYTES_MAX: usize = 64 << 20;

@@ -3,11 +3,11 @@
 //! Each step is an entry of its own. The leader appends the next one only after it has applied the
 //! previous one and paused, so slow nodes delete more slowly instead of falling behind.
 
+use crate::base::limits::SLOT_DELETION_WORK;
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::Reply;
 use crate::engine::state::sharding::{Deleted, Deletion};
-use crate::limits::SLOT_DELETION_WORK;
-use crate::random::Random;
 
 impl Engine {
     /// Call once per entry. Any entry ends a deletion if no key is left, but only a step deletes.

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::base::shared_bytes::SharedBytes;
 use crate::engine::keyspace::SessionId;
-use crate::shared_bytes::SharedBytes;
 
 /// Sharing a shorter reply would take about as much memory as its copy.
 const SHARED_BYTES_MIN: usize = 256;

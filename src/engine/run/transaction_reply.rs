@@ -4,13 +4,13 @@
 //! Normally only the client's node builds a reply. If the keys are large enough for it to exceed
 //! the budget, all nodes do, as they would for a script, and so agree on whether to roll back.
 
+use crate::base::shared_bytes::SHARED_LEN_MIN;
 use crate::engine::base::reply::{Protocol, Reply, ReplyBound};
 use crate::engine::command::batch::Command;
 use crate::engine::command::{KeyAccess, reach, spec};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::Incident;
 use crate::engine::types::value::ValueRef;
-use crate::shared_bytes::SHARED_LEN_MIN;
 
 /// How much larger a compact collection can be as a reply.
 const EXPANSION: usize = 8;

@@ -1,6 +1,8 @@
 //! Retries the commands of blocked clients when one of their keys changes or their timer fires.
 
 use super::Engine;
+use crate::base::limits::BLOCKED_REPLY_UNCHECKED_BYTES;
+use crate::base::random::Random;
 use crate::engine::base::reply::{Reply, ReplyBound};
 use crate::engine::command::batch::Command;
 use crate::engine::command::{Awaited, spec};
@@ -9,9 +11,7 @@ use crate::engine::keyspace::Place;
 use crate::engine::state::blocked::{Due, Waiter};
 use crate::engine::state::sessions::receipts::reply_bytes_max;
 use crate::engine::state::sharding::Route;
-use crate::limits::BLOCKED_REPLY_UNCHECKED_BYTES;
 use crate::numbers::Millis;
-use crate::random::Random;
 
 impl Engine {
     /// Expires keys and times out blocked clients, earliest first, up to about `limit` of each.

@@ -5,6 +5,7 @@ use std::ops::Range;
 use super::host::{Host, Stop};
 use super::server_info;
 use super::slots::{SlotRule, with_remedy};
+use crate::base::limits::{COMMAND_GROWTH_BYTES, SCRIPT_MEMORY_MAX};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
 use crate::engine::base::reply::{Reply, ReplyBound};
@@ -24,7 +25,6 @@ use crate::engine::handlers::context::rollback::Failure;
 use crate::engine::handlers::context::time::write_time;
 use crate::engine::keyspace::database_among;
 use crate::engine::state::acl::Denied;
-use crate::limits::{COMMAND_GROWTH_BYTES, SCRIPT_MEMORY_MAX};
 use crate::sys::lua::arena::Footprint;
 
 /// Instructions charged per command, in addition to its work in the VM. This is deliberately below

@@ -8,9 +8,9 @@ use super::call::{Caller, value_bytes};
 use super::convert::{format_argument, truncate};
 use super::fresh::FreshExchange;
 use super::host::{Host, Stop};
+use crate::base::resp::{self, Header};
 use crate::engine::base::number::parse_integer;
 use crate::engine::base::reply::{Protocol, Reply};
-use crate::resp::{self, Header};
 use crate::sys::lua::{Bridge, End, Service, Token};
 
 /// The functions of the `redis` table that use the bridge, indexed by their bridge number.

@@ -86,6 +86,11 @@ pub(crate) use function::next_function;
 pub use function::{RestorePolicy, fcall, load_library, payload_of, restore};
 pub use host::{Look, Running};
 
+use crate::base::limits::{
+    LIBRARY_INSTRUCTIONS_MAX, LIBRARY_MEMORY_ALLOTTED, SCRIPT_INSTRUCTIONS_ALLOTTED,
+    SCRIPT_INSTRUCTIONS_PER_STEP, SCRIPT_MEMORY_ALLOTTED, SCRIPT_MEMORY_MAX,
+};
+use crate::base::random::Random;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;
 use crate::engine::base::pools;
@@ -95,11 +100,6 @@ use crate::engine::handlers::context::budget::cleanup::CleanupBudget;
 use crate::engine::handlers::context::budget::{request_share, unused_bytes};
 use crate::engine::handlers::context::database_limit;
 use crate::engine::state::scripts::shebang;
-use crate::limits::{
-    LIBRARY_INSTRUCTIONS_MAX, LIBRARY_MEMORY_ALLOTTED, SCRIPT_INSTRUCTIONS_ALLOTTED,
-    SCRIPT_INSTRUCTIONS_PER_STEP, SCRIPT_MEMORY_ALLOTTED, SCRIPT_MEMORY_MAX,
-};
-use crate::random::Random;
 use call::{Buffers, Caller};
 use host::Stop;
 use slots::SlotRule;
@@ -123,7 +123,7 @@ pub struct Runtime {
     pub(crate) limits: Limits,
 }
 
-/// Script limits, which are the same on all nodes; see [`crate::limits`]. Tests use smaller ones.
+/// Script limits, which are the same on all nodes; see [`crate::base::limits`]. Tests use smaller ones.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     /// The instruction limit, unless `script-max-instructions` is lower.

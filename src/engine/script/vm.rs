@@ -17,12 +17,12 @@ use super::evaluator::{Program, Scratch};
 use super::host::{Host, Running, Stop};
 use super::host_api::host_api;
 use super::{Job, LibraryFunction, Limits, ScriptFlags, Sha, lib};
-use crate::engine::base::settings::SettingKey;
-use crate::engine::state::scripts::shebang;
-use crate::limits::{
+use crate::base::limits::{
     LIBRARY_WORK_PER_STEP, SCRIPT_COMPILE_WORK_MAX, SCRIPT_WORK_PER_STEP, SCRIPTS_COMPILED_MAX,
     SHORTCUT_ALLOTMENT_MIN, SHORTCUT_LIBRARY_BYTES_MAX, SHORTCUT_SOURCE_BYTES_MAX,
 };
+use crate::engine::base::settings::SettingKey;
+use crate::engine::state::scripts::shebang;
 use crate::sys::lua::arena::{self, Footprint};
 use crate::sys::{self, lua::Meter};
 

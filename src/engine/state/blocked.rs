@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::acl::Denied;
 use super::handover::{Handover, Handovers, Taken};
 use super::script_log::ScriptDenial;
+use crate::base::limits::WAITING_BYTES_MAX;
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::pools::Kind;
 use crate::engine::base::reply::{Protocol, Reply};
@@ -26,7 +27,6 @@ use crate::engine::base::skew::Skew;
 use crate::engine::command::batch::{Batch, Caller};
 use crate::engine::command::{Awaited, CommandId, keys_of, spec};
 use crate::engine::keyspace::{Keyspace, Place, SessionId};
-use crate::limits::WAITING_BYTES_MAX;
 use crate::numbers::{MemberId, Millis};
 
 /// A blocked client and its command.

@@ -14,11 +14,11 @@
 use std::collections::BTreeMap;
 
 use super::blocked::Waiter;
+use crate::base::limits::{HANDED_OVER_BYTES_MAX, HANDED_OVER_MS};
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::skew::Skew;
 use crate::engine::keyspace::{Place, SessionId};
 use crate::engine::types::list::{End, List};
-use crate::limits::{HANDED_OVER_BYTES_MAX, HANDED_OVER_MS};
 use crate::numbers::{MemberId, Millis};
 
 /// What a blocked command popped, and from which key.

@@ -14,11 +14,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::base::limits::LOCKS_BYTES_MAX;
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::keyspace::{Keyspace, Place, SessionId};
 use crate::engine::types::string::StringValue;
 use crate::engine::types::value::Readable;
-use crate::limits::LOCKS_BYTES_MAX;
 use crate::numbers::{MemberId, Millis};
 
 /// The record of a granted lock.

@@ -6,8 +6,8 @@
 use rapidhash::v3::rapidhash_v3;
 
 use super::acl::Denied;
+use crate::base::limits::{SCRIPT_DENIALS_MAX, SCRIPT_LINES_BYTES_MAX};
 use crate::engine::command::CommandId;
-use crate::limits::{SCRIPT_DENIALS_MAX, SCRIPT_LINES_BYTES_MAX};
 
 /// Memory overhead per argument.
 const ARG_BYTES: usize = size_of::<Vec<u8>>();

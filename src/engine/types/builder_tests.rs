@@ -6,10 +6,10 @@ use super::list::{self, End, List};
 use super::set::{self, Set, SetEncoding};
 use super::sorted_set::{self, SortedSet};
 use super::value::Value;
+use crate::base::random::Random;
 use crate::engine::base::number::parse_integer;
 use crate::engine::export::rdb;
 use crate::engine::keyspace::digest_of;
-use crate::random::Random;
 
 /// Sequences around the limits of the compact encodings, with a few unusual or repeated names.
 fn cases() -> impl Iterator<Item = (usize, Vec<Vec<u8>>)> {

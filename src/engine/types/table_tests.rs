@@ -8,6 +8,7 @@ use super::resume::Position;
 use super::set::Set;
 use super::sorted_set::SortedSet;
 use super::value::Value;
+use crate::base::random::Random;
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::reply::Protocol;
@@ -15,7 +16,6 @@ use crate::engine::keyspace::Entry;
 use crate::engine::testing::{engine, run_line};
 use crate::engine::types::data_type::DataType;
 use crate::numbers::Millis;
-use crate::random::Random;
 use crate::sys::counting::{heap_bytes, take_largest};
 
 /// Fields, values and deadlines in iteration order.

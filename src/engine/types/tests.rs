@@ -8,10 +8,10 @@ use super::set::Set;
 use super::sorted_set::SortedSet;
 use super::stream::{Delivery, Group, Limits, Stream, StreamId};
 use super::value::{Kind, Value};
+use crate::base::random::Random;
 use crate::engine::base::defrag::Defrag;
 use crate::engine::keyspace::digest_of;
 use crate::engine::types::data_type::DataType;
-use crate::random::Random;
 use crate::sys::counting::heap_bytes;
 
 trait Measured: Default + Debug {

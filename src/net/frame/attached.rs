@@ -3,7 +3,7 @@
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::{Encoded, FrameError, Header, Payloads, WirePayload, encode, wire_payload};
-use crate::attachment::AttachmentId;
+use crate::base::attachment::AttachmentId;
 use crate::raft::types::Payload;
 
 /// A message of the pre-replication of large arguments.

@@ -14,7 +14,7 @@
 //! frame cannot be relayed.
 
 use super::{Frame, FrameError, PREFIX_BYTES, Payloads, WirePayload, padded};
-use crate::limits::{APPEND_ENTRIES_MAX, FRAME_BYTES_MAX};
+use crate::base::limits::{APPEND_ENTRIES_MAX, FRAME_BYTES_MAX};
 use crate::numbers::{Index, MemberId, Round, Seq, Stream, Term};
 use crate::raft::message::{Body, Message};
 use crate::raft::types::{Entry, EntryBody, Payload};

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::{FrameError, Payloads, WirePayload, wire_payload};
-use crate::limits::APPEND_ENTRIES_MAX;
+use crate::base::limits::APPEND_ENTRIES_MAX;
 use crate::numbers::{Index, MemberId, Round, Seq, Term};
 use crate::raft::message::Body;
 use crate::raft::types::{Entry, EntryBody, Payload};
-use crate::wire::WireConfiguration;
+use crate::raft::wire::WireConfiguration;
 
 #[derive(Archive, Serialize, Deserialize)]
 pub(super) enum WireBody {

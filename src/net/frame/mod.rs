@@ -20,10 +20,12 @@ use std::sync::Arc;
 use rkyv::util::AlignedVec;
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::attachment::{Attachment, AttachmentId};
+use crate::base::attachment::{Attachment, AttachmentId};
+use crate::base::limits::{
+    APPEND_ENTRIES_MAX, FRAME_BYTES_MAX, FRAME_HEADER_BYTES_MAX, HELLO_BYTES_MAX,
+};
 use crate::engine::command::batch::ArchivedBatch;
 use crate::level::Level;
-use crate::limits::{APPEND_ENTRIES_MAX, FRAME_BYTES_MAX, FRAME_HEADER_BYTES_MAX, HELLO_BYTES_MAX};
 use crate::numbers::{Boot, ClusterId, Index, MemberId, Term};
 use crate::raft::message::{Body, Message};
 use crate::raft::types::{PAYLOAD_ALIGNMENT, Payload};

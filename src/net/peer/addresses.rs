@@ -14,7 +14,7 @@ use std::net::{IpAddr, Ipv6Addr};
 
 use super::member::Peer;
 use super::{Links, send};
-use crate::limits::{LEARNED_CONNECT_MS, MEMBERS_MAX};
+use crate::base::limits::{LEARNED_CONNECT_MS, MEMBERS_MAX};
 use crate::net::frame::{MemberAddress, encode_addresses};
 use crate::net::resolve::{LearnedHost, host_name};
 use crate::net::ring::{Connection, Ring};

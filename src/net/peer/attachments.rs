@@ -23,8 +23,8 @@ use rkyv::util::AlignedVec;
 
 use super::member::Peer;
 use super::{LinkEvent, Links, send};
-use crate::attachment::{Attachment, AttachmentId};
-use crate::limits::{
+use crate::base::attachment::{Attachment, AttachmentId};
+use crate::base::limits::{
     ATTACHMENT_KEPT_MS, ATTACHMENT_PIECE_BYTES, ATTACHMENT_QUEUE_BYTES, ATTACHMENTS_KEPT_BYTES,
     FRAME_BYTES_MAX,
 };

@@ -2,7 +2,7 @@
 //! retransmitted, and are dropped long before Raft messages are.
 
 use super::{Links, send};
-use crate::limits::{RELAY_QUEUE_BYTES_MAX, USAGE_QUEUE_BYTES_MAX};
+use crate::base::limits::{RELAY_QUEUE_BYTES_MAX, USAGE_QUEUE_BYTES_MAX};
 use crate::net::frame::{Finding, UsageBatch, encode_finding, encode_usage};
 use crate::net::ring::Ring;
 

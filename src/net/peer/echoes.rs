@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use crate::limits::{FORWARDED_KEPT_MS, NET_CORES_MAX};
+use crate::base::limits::{FORWARDED_KEPT_MS, NET_CORES_MAX};
 use crate::numbers::{MemberId, Millis, Seq, Stream};
 use crate::raft::message::{Body, Message};
 use crate::raft::types::{EntryBody, Payload};

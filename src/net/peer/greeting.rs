@@ -7,8 +7,8 @@ use super::key::{Proofs, UNPROVEN, nonce};
 use super::link::MtuCheck;
 use super::member::Peer;
 use super::{LinkEvent, Links, PasswordChallenge, send, warnings};
+use crate::base::limits::UNNAMED_PEERS_MAX;
 use crate::level::{Feature, Level};
-use crate::limits::UNNAMED_PEERS_MAX;
 use crate::net::frame::{
     self, Frame, Hello, Nonce, Purpose, Refusal, RefusalKind, encode_challenge, encode_hello,
     encode_refused,

@@ -14,7 +14,7 @@ use super::error::{Address, LinkError};
 use super::link::Link;
 use super::member::Peer;
 use super::{LinkEvent, Links};
-use crate::limits::{BUSY_MS_MAX, OLDER_DIALS_MS};
+use crate::base::limits::{BUSY_MS_MAX, OLDER_DIALS_MS};
 use crate::net::frame::encode_message;
 use crate::net::ring::{Connection, LentSocket, Ring};
 use crate::net::socket::extend_peer_timeout;

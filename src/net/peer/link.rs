@@ -4,8 +4,10 @@ use rkyv::util::AlignedVec;
 
 use super::key::Proofs;
 use super::resolve::Route;
+use crate::base::limits::{
+    BUSY_MS_MAX, HANDSHAKE_MS_MAX, LONG_FRAME_BYTES_MIN, REFUSED_DIAL_MS_MAX,
+};
 use crate::level::Level;
-use crate::limits::{BUSY_MS_MAX, HANDSHAKE_MS_MAX, LONG_FRAME_BYTES_MIN, REFUSED_DIAL_MS_MAX};
 use crate::net::frame::{FrameError, FrameReader, Purpose};
 use crate::net::ring::{Connection, Ring};
 use crate::numbers::Millis;

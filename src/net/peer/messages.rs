@@ -4,7 +4,7 @@ use super::error::LinkError;
 use super::relay::Routing;
 use super::split::split;
 use super::{LinkEvent, Links, send};
-use crate::limits::PEER_QUEUE_BYTES_MAX;
+use crate::base::limits::PEER_QUEUE_BYTES_MAX;
 use crate::net::frame::{encode_message, write_head};
 use crate::net::ring::Ring;
 use crate::numbers::ClusterId;

@@ -83,11 +83,11 @@ use super::frame::{
 };
 use super::resolve::learned;
 use super::ring::{Connection, Ring};
-use crate::level::Level;
-use crate::limits::{
+use crate::base::limits::{
     HANDSHAKE_MS_MAX, LEAVING_MS, LINK_SILENCE_MS, MISSED_PEERS_MAX, OLDER_DIALS_MS,
     PENDING_HELLOS_MAX, SNAPSHOT_LINK_IDLE_MS, SNAPSHOT_QUEUE_BYTES_MAX,
 };
+use crate::level::Level;
 use crate::numbers::{ClusterId, MemberId, Millis, Stream};
 use crate::raft::message::{Body, Message};
 use crate::raft::types::Configuration;

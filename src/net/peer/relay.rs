@@ -25,8 +25,10 @@ use super::link::MtuCheck;
 use super::member::Peer;
 use super::vitals::ReceivedVitals;
 use super::{Links, send};
+use crate::base::limits::{
+    IDLE_SLEEP_MS, MTU_CHECK_BYTES, PING_INTERVAL_MS, RELAY_QUEUE_BYTES_MAX,
+};
 use crate::level::Level;
-use crate::limits::{IDLE_SLEEP_MS, MTU_CHECK_BYTES, PING_INTERVAL_MS, RELAY_QUEUE_BYTES_MAX};
 use crate::net::frame::{Ping, Purpose, encode_message, encode_ping};
 use crate::net::ring::{Connection, Ring};
 use crate::numbers::{ClusterId, MemberId, Millis};

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
 
 use super::Links;
-use crate::address::split;
+use crate::base::address::split;
 use crate::net::frame::Purpose;
 use crate::numbers::MemberId;
 use crate::sys;

@@ -9,9 +9,9 @@
 
 use std::mem;
 
+use crate::base::shared_bytes::STORED_IN_PLACE_LEN_MIN;
 use crate::raft::message::{Body, Message};
 use crate::raft::types::Entry;
-use crate::shared_bytes::STORED_IN_PLACE_LEN_MIN;
 
 /// Entries share a frame only up to this size, so that a large value has one to itself.
 const MERGED_BYTES_MAX: usize = STORED_IN_PLACE_LEN_MIN;

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::limits::{RECENT_WARNINGS_MAX, WARNING_INTERVAL_MS};
+use crate::base::limits::{RECENT_WARNINGS_MAX, WARNING_INTERVAL_MS};
 use crate::net::frame::{Refusal, RefusalKind};
 use crate::numbers::Millis;
 

@@ -13,8 +13,8 @@ use std::{mem, ptr};
 
 use socket2::{SockAddr, Socket};
 
+use crate::base::shared_bytes::SharedBytes;
 use crate::raft::types::{PAYLOAD_ALIGNMENT, Payload};
-use crate::shared_bytes::SharedBytes;
 
 use super::epoll::Readiness;
 use super::layer::{Layer, SEAL_BYTES_MAX};

@@ -5,7 +5,7 @@ use std::io;
 
 use super::layer::SharedSession;
 use super::{Connection, Doorbell};
-use crate::limits::PENDING_HELLOS_MAX;
+use crate::base::limits::PENDING_HELLOS_MAX;
 use crate::sys;
 use crate::tls::{Port, Refusal};
 

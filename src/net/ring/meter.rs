@@ -11,7 +11,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
 
 use super::endpoint::Endpoint;
 use super::{Connection, Ring};
-use crate::shared_bytes::SharedBytes;
+use crate::base::shared_bytes::SharedBytes;
 
 /// The reference counts of a shared buffer, and its entry in the meter.
 const SHARING_BYTES: usize = 80;

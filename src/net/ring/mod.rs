@@ -65,9 +65,9 @@ pub use interface::{Interface, Io, NoUring, probe};
 pub use layer::{Failure, SharedSession};
 pub use owned::{BufferShape, OwnedRing};
 
+use crate::base::shared_bytes::SharedBytes;
 use crate::net::socket;
 use crate::raft::types::Payload;
-use crate::shared_bytes::SharedBytes;
 use crate::sys::{has_hung_up, tcp_send_idle_ms};
 use crate::tls::Refusal;
 use direct::Direct;

@@ -37,7 +37,7 @@ const CHECK_TIME_FACTOR: u32 = 100;
 const SLICE_UNITS: usize = 2048;
 
 /// How far a sweep may catch up on its share of the time, because an idle core sleeps for a tick.
-const CATCH_UP: Duration = Duration::from_millis(2 * crate::limits::TICK_MS);
+const CATCH_UP: Duration = Duration::from_millis(2 * crate::base::limits::TICK_MS);
 
 /// The pause after a sweep that gained little: a multiple of its CPU time, with a minimum.
 const PAUSE_TIME_FACTOR: u32 = 16;

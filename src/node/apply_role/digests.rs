@@ -5,9 +5,9 @@ use std::ops::ControlFlow;
 
 use super::outbox::Outbox;
 use super::state_machine::StateMachine;
+use crate::base::limits::SNAPSHOT_PIECE_BYTES;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::keyspace::{Keyspace, WalkProgress};
-use crate::limits::SNAPSHOT_PIECE_BYTES;
 use crate::node::runtime::mailbox::ClientHandle;
 use crate::numbers::Index;
 

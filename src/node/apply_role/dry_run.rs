@@ -18,15 +18,15 @@ use std::time::Duration;
 
 use super::outbox::Outbox;
 use super::state_machine::StateMachine;
+use crate::base::limits::{BUSY_MS_MAX, HEADROOM_BYTES_MIN};
+use crate::base::random::Random;
 use crate::engine::base::reply::{Reply, ReplyBound};
 use crate::engine::command::batch::{ArchivedBatch, Commands};
 use crate::engine::state::quarantine::Request;
-use crate::limits::{BUSY_MS_MAX, HEADROOM_BYTES_MIN};
 use crate::node::memory::gauge;
 use crate::node::runtime::long_script;
 use crate::node::runtime::mailbox::{DryRun, ToRaft};
 use crate::raft::types::{Entry, EntryBody};
-use crate::random::Random;
 use crate::sys::allocator::live_bytes;
 use crate::sys::{self, Forked, page_limit};
 

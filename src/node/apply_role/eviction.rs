@@ -8,13 +8,13 @@ use std::sync::atomic::Ordering;
 
 use super::outbox::Outbox;
 use super::state_machine::StateMachine;
+use crate::base::limits::EVICT_PER_ENTRY_MAX;
+use crate::base::random::Random;
 use crate::engine::base::settings::SettingKey;
 use crate::engine::keyspace::{Shortage, Victims};
-use crate::limits::EVICT_PER_ENTRY_MAX;
 use crate::node::host::clock::{nanoseconds, unix_seconds};
 use crate::node::runtime::mailbox::ToNet;
 use crate::node::stats::latency::EVICTION_CYCLE;
-use crate::random::Random;
 
 pub(super) struct Eviction {
     victims: Victims,

@@ -10,6 +10,8 @@ use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::reply_pacer::{READ_BOUND, REPLY_BOUND};
+use crate::base::limits::{CLIENT_OUTPUT_SOFT_BYTES, CLIENT_SLICE_NANOS, SHORT_REPLY_BYTES};
+use crate::base::random::Random;
 use crate::engine::base::reply::{Reply, ReplyRoom};
 use crate::engine::command::batch::Commands;
 use crate::engine::command::prefetch::Prefetched;
@@ -18,7 +20,6 @@ use crate::engine::state::pubsub::Subscriber;
 use crate::engine::state::script_log::ScriptDenial;
 use crate::engine::state::timing::Notable;
 use crate::engine::{Engine, Quota, Ran};
-use crate::limits::{CLIENT_OUTPUT_SOFT_BYTES, CLIENT_SLICE_NANOS, SHORT_REPLY_BYTES};
 use crate::net::ring::Connection;
 use crate::node::memory::rule::FREE_BYTES;
 use crate::node::memory::{gauge, unchecked_reply_bytes};
@@ -26,7 +27,6 @@ use crate::node::runtime::client_pressure::{Grant, SMALL_OUTPUT_BYTES};
 use crate::node::runtime::mailbox::{Pending, Replies, Segment, Source, Step, Undone};
 use crate::node::runtime::shared::Shared;
 use crate::numbers::{Millis, Stream};
-use crate::random::Random;
 
 /// No further step adds to a buffer of this size. A large reply therefore has most of its buffer to
 /// itself, and does not keep the replies to other clients alive.

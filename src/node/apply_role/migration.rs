@@ -4,10 +4,10 @@
 use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed};
 
 use super::outbox::Outbox;
+use crate::base::limits::{MIGRATION_BUFFER_BYTES_MAX, MIGRATION_QUEUE_BYTES};
 use crate::engine::Engine;
 use crate::engine::export::transfer::{Failure, Sender};
 use crate::engine::keyspace::Keyspace;
-use crate::limits::{MIGRATION_BUFFER_BYTES_MAX, MIGRATION_QUEUE_BYTES};
 use crate::node::runtime::payloads::migration::{Feed, Item};
 use crate::node::runtime::transfers::Transfer;
 use crate::shard::Stage;

@@ -79,6 +79,7 @@ use crate::level::{
 };
 use crate::net::frame::Finding;
 use crate::node::host::clock::{nanoseconds, unix_micros, unix_seconds};
+use crate::node::host::signals;
 use crate::node::memory::Charge;
 use crate::node::runtime::mailbox::{
     ClientHandle, DryRun, Mailbox, Pending, Run, ToApply, ToNet, ToRaft,
@@ -98,7 +99,6 @@ use crate::node::stats::report::{EngineReport, RaftReport};
 use crate::numbers::{Index, MemberId, Seq, Stream, Term};
 use crate::raft::types::{EntryBody, Payload};
 use crate::raft::{Committed, Now, ReadReady};
-use crate::signals;
 
 /// Redis's error for clients that are blocked when their server becomes a replica.
 const BECAME_REPLICA: &str =

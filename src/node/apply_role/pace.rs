@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::limits::SNAPSHOT_TIME_SHARE;
+use crate::base::limits::SNAPSHOT_TIME_SHARE;
 
 /// The interval over which load is measured.
 const PACE_WINDOW: Duration = Duration::from_millis(10);

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use super::state_machine::StateMachine;
 use crate::backup::cold_start::loss::{Change, changes};
+use crate::base::limits::SNAPSHOT_PIECE_BYTES;
 use crate::config::SnapshotInterval;
 use crate::engine::base::pools::Pool::Replication;
 use crate::engine::export::rdb::facts::Database;
 use crate::engine::keyspace::Keyspace;
-use crate::limits::SNAPSHOT_PIECE_BYTES;
 use crate::node::memory::flushed::unplanned_bytes_max;
 use crate::node::runtime::kept_snapshot::{Snapshot, Store};
 use crate::node::runtime::shared::Shared;

@@ -8,10 +8,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Once};
 
 use super::outbox::Outbox;
+use crate::base::limits::PUBLISHED_SEND_BYTES;
 use crate::engine::Engine;
 use crate::engine::base::pools::{Pool, Pools};
 use crate::engine::state::pubsub::Published;
-use crate::limits::PUBLISHED_SEND_BYTES;
 use crate::node::memory::{Charge, Ledger, Stage};
 use crate::node::runtime::mailbox::{Invalidations, Queued, ToNet};
 use crate::numbers::Stream;

@@ -11,11 +11,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::defragmenter::run_slice;
+use crate::base::limits::BATCH_BYTES_MAX;
 use crate::engine::Engine;
 use crate::engine::base::reservations::Readiness;
 use crate::engine::handlers::context::node_memory::MemoryHooks;
 use crate::engine::keyspace::{DefragCursor, Keyspace};
-use crate::limits::BATCH_BYTES_MAX;
 use crate::node::memory::rule::timers::{CHECK_MS, RELEASE_MS, STALL_MS};
 use crate::node::memory::{Stage, TRANSIENT_POOLS, gauge};
 use crate::node::runtime::long_script::{Overseer, with_overseer};

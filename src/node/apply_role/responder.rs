@@ -11,6 +11,7 @@ use super::push_messages::PushMessages;
 use super::reply_pacer::ReplyPacer;
 use super::slow_log::send_notable;
 use super::state_machine::StateMachine;
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::batch::{Command, Commands};
@@ -23,7 +24,6 @@ use crate::node::stats::monitor::{SCRIPT, write_line};
 use crate::numbers::{Millis, Stream, Ticket};
 use crate::raft::types::Entry;
 use crate::raft::{GiveUpReason, GivenUp};
-use crate::random::Random;
 
 pub(super) struct Responder {
     /// One per net role.

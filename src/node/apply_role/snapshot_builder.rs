@@ -6,8 +6,8 @@ use std::time::Instant;
 
 use super::outbox::Outbox;
 use super::state_machine::StateMachine;
+use crate::base::limits::SNAPSHOT_PIECE_BYTES;
 use crate::engine::Engine;
-use crate::limits::SNAPSHOT_PIECE_BYTES;
 use crate::node::runtime::mailbox::{MakingNews, ToRaft};
 use crate::numbers::Index;
 use crate::snapshot::{WriteProgress, Writer};

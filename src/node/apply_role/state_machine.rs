@@ -3,15 +3,15 @@
 //! It has no I/O, clock or channel. The apply role, the recovery dry run, the simulator, the format
 //! tests and the fuzzer all run this code, and differ only in what they do with the replies.
 
-use crate::attachment::Attachment;
+use crate::base::attachment::Attachment;
+use crate::base::limits::EXPIRE_PER_ENTRY_MAX;
+use crate::base::shared_bytes::STORED_IN_PLACE_LEN_MIN;
 use crate::engine::Engine;
 use crate::engine::base::steps::Direction;
 use crate::engine::command::batch::{ArchivedBatch, Commands};
 use crate::level::{DELETIONS, LEVELS, Level, STEPS_BACK, STEPS_FORWARD};
-use crate::limits::EXPIRE_PER_ENTRY_MAX;
 use crate::numbers::{Index, Seq, Stream};
 use crate::raft::types::{Entry, EntryBody, Payload};
-use crate::shared_bytes::STORED_IN_PLACE_LEN_MIN;
 use crate::snapshot::Loaded;
 
 /// An engine and its position in the log.

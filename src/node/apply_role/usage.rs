@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::base::limits::USAGE_QUEUE_BYTES_MAX;
 use crate::engine::keyspace::Keyspace;
-use crate::limits::USAGE_QUEUE_BYTES_MAX;
 use crate::net::frame::UsageBatch;
 use crate::node::runtime::mailbox::{Mailbox, Queued, ToRaft};
 use crate::numbers::Millis;

@@ -7,9 +7,9 @@
 
 use std::net::IpAddr;
 
+use crate::base::limits::{HANDSHAKE_MS_MAX, PENDING_HELLOS_MAX};
 use crate::config::HostPort;
 use crate::level::Feature;
-use crate::limits::{HANDSHAKE_MS_MAX, PENDING_HELLOS_MAX};
 use crate::net::frame::{self, Frame, FrameError, FrameReader};
 use crate::net::peer::{PasswordChallenge, send};
 use crate::net::ring::{Connection, Ring};

@@ -2,11 +2,11 @@
 //! node keeps no state for a download, so a slow client holds none of its memory.
 
 use super::{Arguments, NodeView, Session, is_keyword};
+use crate::base::limits::SNAPSHOT_PIECE_BYTES;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
 use crate::engine::base::reply::Reply;
 use crate::engine::command::lookup;
-use crate::limits::SNAPSHOT_PIECE_BYTES;
 use crate::numbers::Index;
 
 const MISSING: CommandError = CommandError::text(

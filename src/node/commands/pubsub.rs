@@ -6,11 +6,11 @@ use super::{
     Arguments, CommandError, NodeCommand, NodeView, Outcome, Reply, Scope, Session, Wait, help,
     scope, subcommand, unknown_subcommand,
 };
+use crate::base::glob;
+use crate::base::limits::CHANNEL_PATTERN_PASSES_MAX;
 use crate::engine::command::{CommandSpec, Handler, SessionCommand, resolve};
 use crate::engine::state::pubsub::{Question, Topic};
 use crate::engine::state::sharding::{CROSS_SLOT, Route, redirection};
-use crate::glob;
-use crate::limits::CHANNEL_PATTERN_PASSES_MAX;
 use crate::node::session::Subscriptions;
 
 /// The error for a command that a subscribed RESP2 client may not send.

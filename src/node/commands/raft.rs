@@ -7,13 +7,13 @@ use super::{
     is_keyword, sentinel,
 };
 use crate::backup::cold_start::Choice;
+use crate::base::glob::glob_match_nocase;
 use crate::config::{HostPort, SettingError, module_parameters};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;
 use crate::engine::base::reply::Reply;
 use crate::engine::command::table::resolve;
 use crate::engine::command::{CommandSpec, lookup, spec};
-use crate::glob::glob_match_nocase;
 use crate::level::Level;
 use crate::net::ring::Failure;
 use crate::node::bootstrap::conflicts::edited_users;

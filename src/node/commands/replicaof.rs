@@ -3,7 +3,7 @@
 use std::task::Poll;
 
 use super::{Arguments, NodeView, Outcome, is_keyword};
-use crate::address;
+use crate::base::address;
 use crate::config::raw;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;

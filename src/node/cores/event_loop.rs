@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use super::schedule::{Role, Schedule};
 use super::spin::Spinner;
-use crate::limits::{IDLE_SLEEP_MS, TICK_MS, TURNS_PER_PASS};
+use crate::base::limits::{IDLE_SLEEP_MS, TICK_MS, TURNS_PER_PASS};
 use crate::net::ring::{CloseReason, Connection, Event, Failure, Listener, OwnedRing, Ring};
 use crate::raft::Now;
 use crate::sys;

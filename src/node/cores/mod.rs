@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::thread;
 
 use self::wiring::{Channels, Wiring, assemble};
+use crate::base::limits::{CORE_STACK_BYTES, RING_DEPTH};
 use crate::config::{NodeConfig, Start};
-use crate::limits::{CORE_STACK_BYTES, RING_DEPTH};
 use crate::net::ring::{BufferShape, Doorbell, HandshakeWorkers, Interface, Ring};
 use crate::node::bootstrap::Startup;
 use crate::node::host::clock::Clock;

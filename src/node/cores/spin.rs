@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::limits::SPIN_MICROS;
+use crate::base::limits::SPIN_MICROS;
 
 /// The cost of a sleep and a wake-up, to both threads, in polls.
 const WAKE_UP_POLLS: i32 = 12;

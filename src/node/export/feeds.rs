@@ -6,12 +6,12 @@ use std::sync::Arc;
 use sha1::{Digest, Sha1};
 
 use super::replica::{Link, OVER_LIMIT, Phase, Replica};
+use crate::base::limits::{REPLICA_WINDOW_BYTES, REPLICAS_MAX};
 use crate::config::OutputLimit;
 use crate::engine::Engine;
 use crate::engine::base::steps::Steps;
 use crate::engine::keyspace::Keyspace;
 use crate::engine::types::modules::Modules;
-use crate::limits::{REPLICA_WINDOW_BYTES, REPLICAS_MAX};
 use crate::node::memory::flushed::FlushedData;
 use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToNet};
 use crate::node::runtime::payloads::transfer::{FromReplica, Request};

@@ -4,21 +4,21 @@ use std::collections::VecDeque;
 
 use super::backlog::Backlog;
 use super::refusal;
+use crate::base::limits::{
+    REPLICA_KEPT_BYTES, REPLICA_PING_MS, REPLICA_TIMEOUT_MS, SNAPSHOT_PIECE_BYTES,
+};
+use crate::base::shared_bytes::SharedBytes;
 use crate::config::OutputLimit;
 use crate::engine::Engine;
 use crate::engine::export::effects::Recorded;
 use crate::engine::export::rdb::{FieldDeadlines, FileWriter};
 use crate::engine::keyspace::Keyspace;
 use crate::engine::types::modules::Modules;
-use crate::limits::{
-    REPLICA_KEPT_BYTES, REPLICA_PING_MS, REPLICA_TIMEOUT_MS, SNAPSHOT_PIECE_BYTES,
-};
 use crate::node::memory::flushed::FlushedData;
 use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToNet};
 use crate::node::runtime::payloads::transfer::{Request, ToReplica};
 use crate::node::runtime::transfers::Transfer;
 use crate::numbers::Millis;
-use crate::shared_bytes::SharedBytes;
 
 const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
 

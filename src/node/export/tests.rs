@@ -1,12 +1,12 @@
 use super::Feeds;
+use crate::base::limits::{
+    REPLICA_PING_MS, REPLICA_TIMEOUT_MS, REPLICA_WINDOW_BYTES, REPLICAS_MAX, SNAPSHOT_PIECE_BYTES,
+};
 use crate::config::OutputLimit;
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol;
 use crate::engine::testing::{advance, check, engine, run_line};
 use crate::engine::types::modules::Module;
-use crate::limits::{
-    REPLICA_PING_MS, REPLICA_TIMEOUT_MS, REPLICA_WINDOW_BYTES, REPLICAS_MAX, SNAPSHOT_PIECE_BYTES,
-};
 use crate::net::ring::Connection;
 use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToNet};
 use crate::node::runtime::payloads::transfer::{FromReplica, Request, ToReplica};

@@ -7,6 +7,7 @@ pub mod cpu;
 pub mod placement;
 pub mod predecessor;
 pub mod process;
+pub mod signals;
 pub(crate) mod stalls;
 pub mod system_check;
 pub mod tcp_table;

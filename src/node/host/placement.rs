@@ -14,7 +14,7 @@ use super::topology::Topology;
 use crate::config::{LayoutStyle, PlacementRequest};
 use crate::numbers::Stream;
 
-use crate::limits::NET_CORES_MAX;
+use crate::base::limits::NET_CORES_MAX;
 
 /// The most net roles unless `--cores` asks for more. A few are enough to saturate the apply role.
 const NET_CORES_DEFAULT_MAX: usize = 8;

@@ -7,7 +7,7 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::limits::TICK_MS;
+use crate::base::limits::TICK_MS;
 use crate::numbers::Millis;
 use crate::raft::slow::Load;
 use crate::sys::CpuClock;

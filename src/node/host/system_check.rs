@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-use crate::glob::{glob_match, is_glob};
+use crate::base::glob::{glob_match, is_glob};
 
 const SETTINGS: &str = include_str!("../../../tuning/settings.conf");
 

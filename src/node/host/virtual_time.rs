@@ -9,7 +9,7 @@ use std::cell::RefCell;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
-use crate::random::Random;
+use crate::base::random::Random;
 
 const ENDED: Duration = Duration::MAX;
 

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::source::Source;
-use crate::limits::{BUSY_MS_MAX, TICK_MS};
+use crate::base::limits::{BUSY_MS_MAX, TICK_MS};
 use crate::node::lifecycle::readiness::{self, Obstacle};
 use crate::node::runtime::payloads::membership::Ready;
 use crate::node::tasks::{sleep, timeout_at};

@@ -15,7 +15,7 @@ use super::propose::Proposer;
 use super::session::SessionError;
 use super::supervisor::contact;
 use super::topology::{Access, SourceError, SourceNode};
-use crate::address;
+use crate::base::address;
 use crate::client::Reply;
 use crate::config::HostPort;
 use crate::engine::state::import::Phase;

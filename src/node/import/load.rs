@@ -12,7 +12,8 @@ use super::link::Link;
 use super::preflight::{check_database, check_spread};
 use super::propose::{Commands, Periodic, Proposer, id_of};
 use super::session::SessionError;
-use crate::attachment::{Attachment, AttachmentId};
+use crate::base::attachment::{Attachment, AttachmentId};
+use crate::base::limits::FRAME_BYTES_MAX;
 use crate::engine::base::rdb::OVERSIZED_BYTES;
 use crate::engine::base::slot::Layout;
 use crate::engine::command::CommandId;
@@ -20,7 +21,6 @@ use crate::engine::export::rdb::file::{Feed, FileError, FileReader, Item, Part, 
 use crate::engine::keyspace::database_among;
 use crate::engine::state::import::{Phase, Reached};
 use crate::level::Feature;
-use crate::limits::FRAME_BYTES_MAX;
 use crate::node::memory::gauge;
 use crate::node::runtime::shared::random_id;
 use crate::shard::SlotSet;

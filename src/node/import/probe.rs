@@ -7,7 +7,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use super::topology::{Access, SourceError};
-use crate::error_code::ErrorCode;
+use crate::base::error_code::ErrorCode;
 use crate::node::runtime::importing::Importing;
 use crate::node::runtime::settings::SharedSettings;
 use crate::sys;

@@ -7,6 +7,10 @@ use std::time::Instant;
 
 use super::session::SessionError;
 use super::{POLL_INTERVAL, Shared};
+use crate::base::limits::{
+    IMPORT_UNIT_BYTES, IMPORT_UNIT_COMMANDS, IMPORT_WINDOW_BYTES, IMPORT_WINDOW_COMMANDS,
+    TRANSACTION_BYTES_MAX,
+};
 use crate::engine::base::pools::Pools;
 use crate::engine::command::batch::Batch;
 use crate::engine::command::{CommandId, lookup};
@@ -14,10 +18,6 @@ use crate::engine::export::rdb::file::PART_BYTES;
 use crate::engine::state::import::{Import, Position, Reached, Unit};
 use crate::engine::types::string::compression::LOAD_WAIT;
 use crate::level::Level;
-use crate::limits::{
-    IMPORT_UNIT_BYTES, IMPORT_UNIT_COMMANDS, IMPORT_WINDOW_BYTES, IMPORT_WINDOW_COMMANDS,
-    TRANSACTION_BYTES_MAX,
-};
 use crate::node::memory::gauge;
 use crate::node::runtime::mailbox::{Mailbox, ToNet};
 use crate::node::runtime::payloads::transfer::Units;

@@ -6,6 +6,7 @@ use super::load::Scope;
 use super::propose::{Commands, Periodic, Proposer, id_of};
 use super::rewrite::{is_duplicate, rewritten};
 use super::session::SessionError;
+use crate::base::limits::TRANSACTION_BYTES_MAX;
 use crate::engine::base::number::parse_integer;
 use crate::engine::command::{CommandId, Flags, Handler, lookup, resolve, spec};
 use crate::engine::keyspace::database_among;
@@ -13,7 +14,6 @@ use crate::engine::state::import::Reached;
 use crate::engine::state::sharding::routing::{Route, route, route_in};
 use crate::engine::types::modules::Module;
 use crate::level::Level;
-use crate::limits::TRANSACTION_BYTES_MAX;
 use crate::net::resp::{Arguments, Authentication, Limits, ParseState, Parsed, parse};
 
 /// The source enforces its own limits. Here a command only has to fit into a unit.

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use crate::address;
+use crate::base::address;
+use crate::base::error_code::ErrorCode;
+use crate::base::limits::SHARD_NODES_MAX;
 use crate::client::{Client, ClientError, Reply};
-use crate::error_code::ErrorCode;
-use crate::limits::SHARD_NODES_MAX;
 use crate::node::runtime::contact::{Unreachable, dial};
 use crate::shard::SlotSet;
 use crate::tls::{Dialler, Refusal, is_rejection};

@@ -6,9 +6,9 @@ use std::time::Instant;
 
 use super::value::fields;
 use super::{Fields, NodeView, Sources, Value, as_answer};
+use crate::base::limits::EVICTION_SLACK_BYTES;
 use crate::engine::base::pools::Pool;
 use crate::engine::state::flushes::Flush;
-use crate::limits::EVICTION_SLACK_BYTES;
 use crate::node::lifecycle::readiness;
 use crate::node::overview::{Condition, Health, ONLY_VOTER, Overview};
 use crate::node::runtime::payloads::membership::Ready;

@@ -1,6 +1,6 @@
 //! Members as Redis tools see them: addresses, run ids and replicas.
 
-use crate::address::host_and_port;
+use crate::base::address::host_and_port;
 use crate::node::stats::report::RaftReport;
 use crate::numbers::{Boot, MemberId};
 use crate::raft::PeerStatus;

@@ -30,7 +30,7 @@ pub use self::raft::{has_quorum, raft_info};
 pub use self::statistics::counted;
 pub use self::value::{Fields, Value};
 pub use self::view::NodeView;
-pub use crate::address::host_and_port;
+pub use crate::base::address::host_and_port;
 use crate::node::overview::{FIELD_BYTES, Info};
 use crate::node::stats::counts::Counted;
 use crate::node::stats::report::{EngineReport, RaftReport};

@@ -162,7 +162,7 @@ fn each_type_is_written_in_the_format_of_info() {
 
 #[test]
 fn floats_are_rounded_as_by_the_standard_library() {
-    let mut random = crate::random::Random::new(1);
+    let mut random = crate::base::random::Random::new(1);
     let usual =
         (0..9000).map(|at| (random.next() >> (at % 64)) as f64 / [1e3, 1024.0, 1e7][at % 3]);
     for value in usual.chain([0.0, -0.0, -1.5, 0.125, 0.999_999_9, f64::NAN, f64::INFINITY]) {

@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use super::preflight::{self, PreflightError};
-use crate::address::host_of;
+use crate::base::address::host_of;
+use crate::base::error_code::ErrorCode;
 use crate::client::Reply;
 use crate::config::{NodeConfig, Start, is_loopback};
-use crate::error_code::ErrorCode;
 use crate::level::Feature;
 use crate::node::bootstrap::conflicts::{Candidate, Conflict, old_cluster};
 use crate::node::bootstrap::denial;

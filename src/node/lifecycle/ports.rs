@@ -7,8 +7,8 @@
 use std::time::{Duration, Instant};
 
 use super::preflight::PreflightError;
+use crate::node::host::signals::Signals;
 use crate::node::host::tcp_table::tables;
-use crate::signals::Signals;
 
 /// How long to wait for a port that another process listens on.
 const LISTENER_TIMEOUT: Duration = Duration::from_secs(5);

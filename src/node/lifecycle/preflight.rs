@@ -17,9 +17,9 @@ use rustix::io::Errno;
 use socket2::Socket;
 
 use super::ports::listen_with_retry;
+use crate::base::limits::{RESERVE_CANDIDATES_MAX, RESERVED_CLIENTS_MAX};
 use crate::config::{AccessError, BindAddress, HttpPort, NodeConfig, Presence, SystemCheck};
 use crate::engine::base::pools::Pools;
-use crate::limits::{RESERVE_CANDIDATES_MAX, RESERVED_CLIENTS_MAX};
 use crate::logging;
 use crate::net::ring::{self, Interface, Io, NoUring};
 use crate::net::{socket, unix};

@@ -15,7 +15,7 @@ use std::cmp::Reverse;
 use smallvec::SmallVec;
 use thiserror::Error;
 
-use crate::limits::READY_WAITERS_MAX;
+use crate::base::limits::READY_WAITERS_MAX;
 use crate::net::peer::PeerReport;
 use crate::node::runtime::payloads::membership::Ready;
 use crate::numbers::{Index, MemberId, Millis, Stream, Ticket};

@@ -22,11 +22,11 @@ use std::time::{Duration, Instant};
 use super::final_backup::{self, Stop};
 use super::moving::move_clients;
 use super::systemd;
+use crate::base::limits::{DRAIN_TIMEOUT, HANDOVER_TIMEOUT, LEAVE_TIMEOUT};
 use crate::client::Reply;
-use crate::limits::{DRAIN_TIMEOUT, HANDOVER_TIMEOUT, LEAVE_TIMEOUT};
+use crate::node::host::signals::Signals;
 use crate::node::runtime::payloads::membership::{Permission, Standing};
 use crate::numbers::MemberId;
-use crate::signals::Signals;
 
 use crate::node::runtime::contact::{Credentials, try_ask, try_contact};
 use crate::node::runtime::mailbox::{Mailbox, ToNet, ToRaft};

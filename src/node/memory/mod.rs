@@ -44,11 +44,11 @@ pub(super) use resident::ResidentMemory;
 pub(crate) use stage::{Stage, is_read_or_deletion};
 pub(super) use trimmer::{HUGE_PAGE_BYTES, Sizes, Trimmer};
 
-use crate::config::{Settings, Tunables};
-use crate::engine::base::pools::Pools;
-use crate::limits::{
+use crate::base::limits::{
     EVICTION_SLACK_BYTES, NODE_BYTES, RING_BYTES, SNAPSHOT_COW_BYTES, SNAPSHOT_WINDOW_BYTES,
 };
+use crate::config::{Settings, Tunables};
+use crate::engine::base::pools::Pools;
 use crate::node::host::placement::Layout;
 
 /// The memory limit of a node, and the number of roles that share it.

@@ -3,8 +3,8 @@
 
 use super::rule::timers::RELEASE_MS;
 use super::{Stage, gauge};
+use crate::base::limits::MEMORY_CHECK_MS;
 use crate::engine::base::pools::Pools;
-use crate::limits::MEMORY_CHECK_MS;
 use crate::numbers::Millis;
 use crate::sys::lua::arena;
 

@@ -6,10 +6,10 @@ use std::sync::{Arc, OnceLock};
 
 use super::flushed::FlushedData;
 use super::{Ledger, gauge};
+use crate::base::limits::{REPLY_UNCHECKED_BYTES, SHORT_REPLY_BYTES};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::pools::Pools;
 use crate::engine::base::reply::{Reply, ReplyBound};
-use crate::limits::{REPLY_UNCHECKED_BYTES, SHORT_REPLY_BYTES};
 pub use crate::sys::allocator::Allocator;
 use crate::sys::allocator::LargeBlock;
 

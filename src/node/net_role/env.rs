@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::base::limits::TRANSACTION_BYTES_MAX;
 use crate::engine::state::acl::Acl;
 use crate::engine::state::pubsub::Subscriber;
-use crate::limits::TRANSACTION_BYTES_MAX;
 use crate::net::ring::Connection;
 use crate::node::info::NodeView;
 use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToApply, ToNet, ToRaft};

@@ -3,10 +3,10 @@
 use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use crate::base::limits::TICK_MS;
 use crate::config::Settings;
 use crate::engine::state::sessions::notes::Address;
 use crate::level::Level;
-use crate::limits::TICK_MS;
 use crate::net::ring::OwnedRing;
 use crate::node::memory::Ledger;
 use crate::node::runtime::long_script::{self, Stall};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::json::Json;
 use super::{Info, Listed, Member, Migration, Overview, Prefixes, Shards, Warning};
-use crate::address;
+use crate::base::address;
 use crate::engine::base::pools::Pool;
 use crate::engine::keyspace::DatabaseStats;
 

@@ -17,7 +17,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use crate::address;
+use crate::base::address;
 use crate::engine::base::pools::Pools;
 
 pub(crate) use self::document::CACHE_COLUMNS;

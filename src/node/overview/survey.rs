@@ -12,8 +12,8 @@ use flume::{Receiver, RecvTimeoutError, Sender};
 use futures_lite::future::block_on;
 
 use super::info::Info;
+use crate::base::error_code::ErrorCode;
 use crate::client::{Client, Reply};
-use crate::error_code::ErrorCode;
 use crate::node::runtime::contact::{Credentials, Unreachable, contact_over};
 use crate::node::runtime::settings::{Live, SharedSettings};
 use crate::node::tasks::client::{AsyncClient, Transport};

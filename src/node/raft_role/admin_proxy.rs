@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::base::limits::FORWARDED_ADMIN_MAX;
 use crate::client::Reply;
 use crate::config::Tunables;
-use crate::limits::FORWARDED_ADMIN_MAX;
 use crate::node::runtime::admin::{Admin, Answers};
 use crate::node::runtime::contact::{Credentials, try_ask};
 use crate::node::runtime::mailbox::{AdminCommand, FailoverTarget};

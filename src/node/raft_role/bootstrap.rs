@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::member::MemberState;
 use super::{RaftRole, applied_index, upgrade};
-use crate::limits::{REDIAL_MS_MAX, REDIAL_MS_USUAL};
+use crate::base::limits::{REDIAL_MS_MAX, REDIAL_MS_USUAL};
 use crate::net::peer::{Identity, Links};
 use crate::net::ring::{Connection, Failure, Ring};
 use crate::node::bootstrap::conflicts::Candidate;

@@ -9,10 +9,10 @@
 //!   short log loses its start, so that new members get a snapshot. The entries after a periodic
 //!   snapshot are exempt from this rule.
 
-use crate::level::RECEIVED;
-use crate::limits::{
+use crate::base::limits::{
     IDLE_LOG_BYTES, LOG_CHECK_BYTES, LOG_DROP_ENTRIES, LOG_SHORT_BYTES, LOG_TAIL_SHARE,
 };
+use crate::level::RECEIVED;
 use crate::node::snapshots::outgoing::OutgoingSnapshots;
 use crate::numbers::{Index, Seq};
 use crate::raft::{ProgressState, Raft};

@@ -10,9 +10,9 @@
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 
+use crate::base::limits::{CHECK_PAUSE_MS, CHECKS_KEPT};
 use crate::engine::keyspace::Part;
 use crate::level::CHECKS;
-use crate::limits::{CHECK_PAUSE_MS, CHECKS_KEPT};
 use crate::net::frame::Finding;
 use crate::node::overview::UNDECIDED;
 use crate::node::runtime::shared::{Ending, Shared};

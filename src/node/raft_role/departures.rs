@@ -1,7 +1,7 @@
 //! Members that are shutting down. The leader decides whether they may exit, and every voter notes
 //! when they do. The other side is [`crate::node::lifecycle::shutdown`].
 
-use crate::limits::SHUTDOWN_REQUEST_TTL_MS;
+use crate::base::limits::SHUTDOWN_REQUEST_TTL_MS;
 use crate::net::peer::Links;
 use crate::node::lifecycle::readiness::{self, Obstacle};
 use crate::node::runtime::payloads::membership::{Permission, Standing};

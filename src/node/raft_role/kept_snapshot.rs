@@ -5,9 +5,9 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::member::MemberState;
+use crate::base::limits::LOG_DROP_ENTRIES;
 use crate::config::SnapshotInterval;
 use crate::engine::base::pools::Pool::Replication;
-use crate::limits::LOG_DROP_ENTRIES;
 use crate::node::runtime::kept_snapshot::Snapshot;
 use crate::node::runtime::mailbox::{MakingNews, MakingOrder};
 use crate::node::runtime::shared::Shared;

@@ -7,7 +7,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::lease_policy::{LeaseMode, LeasePolicy};
-use crate::limits::LEASE_PENDING_BYTES_MAX;
+use crate::base::limits::LEASE_PENDING_BYTES_MAX;
 use crate::node::host::clock::lease_clock_ms;
 use crate::node::runtime::mailbox::{Mailbox, ToApply};
 use crate::node::runtime::shared::Shared;

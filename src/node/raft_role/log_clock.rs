@@ -4,8 +4,8 @@
 use std::sync::atomic::Ordering;
 
 use super::member::MemberState;
+use crate::base::limits::SLOT_DELETION_PAUSE_MS_MAX;
 use crate::level::{DELETIONS, Feature, STEPS_BACK, STEPS_FORWARD};
-use crate::limits::SLOT_DELETION_PAUSE_MS_MAX;
 use crate::node::host::clock::{Machine, Reading};
 use crate::node::runtime::shared::Shared;
 use crate::node::runtime::status::{ApplyStatus, RaftStatus};

@@ -2,9 +2,9 @@
 
 use std::sync::atomic::Ordering;
 
+use crate::base::limits::{MEMORY_REPORT_MS, MEMORY_REPORT_WAIT_MS};
 use crate::engine::base::ceiling::MemoryReport;
 use crate::engine::base::pools::Pool;
-use crate::limits::{MEMORY_REPORT_MS, MEMORY_REPORT_WAIT_MS};
 use crate::node::memory::share::Demand;
 use crate::node::memory::{MemoryLimit, Source};
 use crate::node::runtime::mailbox::{Mailbox, ToNet};

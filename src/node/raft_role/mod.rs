@@ -75,7 +75,7 @@ use self::slow_members::SlowMembers;
 use self::takeover::Takeover;
 use self::upgrade::{Upgrade, cluster_key};
 use self::usage::UsageExchange;
-use crate::limits::{IDLE_SLEEP_MS, TICK_MS};
+use crate::base::limits::{IDLE_SLEEP_MS, TICK_MS};
 use crate::logging;
 use crate::net::peer::{LinkEvent, Links};
 use crate::net::ring::Ring;

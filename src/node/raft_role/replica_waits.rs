@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
+use crate::base::limits::REPLICA_WAITERS_MAX;
 use crate::client::Reply;
 use crate::config::Tunables;
-use crate::limits::REPLICA_WAITERS_MAX;
 use crate::node::runtime::admin::{Admin, Answers};
 use crate::node::runtime::contact::{self, Credentials, Unreachable};
 use crate::node::runtime::mailbox::{Mailbox, ToNet};

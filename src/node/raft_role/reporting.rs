@@ -4,8 +4,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::member::MemberState;
 use super::{RaftRole, applied_index};
+use crate::base::limits::PING_INTERVAL_MS;
 use crate::engine::base::reply::Protocol;
-use crate::limits::PING_INTERVAL_MS;
 use crate::net::peer::Links;
 use crate::net::resolve::set_learned_hosts;
 use crate::node::lifecycle::readiness::{self, Obstacle, READY_STREAM};

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::compaction::LogBudget;
 use super::lease_policy::LeaseMode;
+use crate::base::limits::{APPEND_BYTES_MAX, STOPPING_NO_LEADER_TIMEOUT};
 use crate::config::Tunables;
-use crate::limits::{APPEND_BYTES_MAX, STOPPING_NO_LEADER_TIMEOUT};
 use crate::node::runtime::shared::Shared;
 use crate::numbers::Millis;
 use crate::raft;

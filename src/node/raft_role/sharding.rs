@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use super::member::MemberState;
-use crate::limits::{SHARD_NODES_MAX, SHARD_TEXT_BYTES_MAX};
+use crate::base::limits::{SHARD_NODES_MAX, SHARD_TEXT_BYTES_MAX};
 use crate::node::info::{host_and_port, run_id};
 use crate::node::runtime::bus::{Leadership, is_marked_as_shard};
 use crate::node::runtime::settings::Live;

@@ -2,10 +2,10 @@
 //! were popped for them. Those clients may have died with their node, and would otherwise keep
 //! consuming the elements that others push.
 
+use crate::base::limits::{SILENCE_CHECK_MS, SILENT_TIMEOUTS};
 use crate::engine::command::batch::Batch;
 use crate::engine::command::lookup;
 use crate::level::RETURNS;
-use crate::limits::{SILENCE_CHECK_MS, SILENT_TIMEOUTS};
 use crate::node::runtime::mailbox::{Mailbox, ToApply};
 use crate::numbers::{Index, MemberId, Millis};
 use crate::raft::types::Payload;

@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed};
 
 use super::applied_index;
 use super::member::MemberState;
+use crate::base::limits::PING_INTERVAL_MS;
 use crate::config::Tunables;
 use crate::engine::base::pools::Pool;
-use crate::limits::PING_INTERVAL_MS;
 use crate::net::ring::Ring;
 use crate::node::host::cgroup::cpu_quota_percent;
 use crate::node::host::clock::{Reading, lease_clock_ms};

@@ -6,7 +6,7 @@
 //! also waits between attempts, and makes way for other members that need a snapshot.
 
 use super::member::MemberState;
-use crate::limits::SNAPSHOT_PIECE_BYTES;
+use crate::base::limits::SNAPSHOT_PIECE_BYTES;
 use crate::net::ring::Ring;
 use crate::numbers::{Index, MemberId, Millis};
 use crate::raft::ProgressState;

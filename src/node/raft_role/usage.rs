@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::limits::USAGE_QUEUE_BYTES_MAX;
+use crate::base::limits::USAGE_QUEUE_BYTES_MAX;
 use crate::net::frame::UsageBatch;
 use crate::net::peer::Links;
 use crate::net::ring::Ring;

@@ -4,8 +4,8 @@
 use std::sync::atomic::Ordering;
 
 use super::liveness_probe::LivenessProbe;
+use crate::base::limits::PROBE_INTERVAL_MS;
 use crate::config::Tunables;
-use crate::limits::PROBE_INTERVAL_MS;
 use crate::node::runtime::contact::Credentials;
 use crate::node::runtime::mailbox::{Mailbox, ToRaft};
 use crate::node::runtime::payloads::membership::{ProbeAnswers, ProbeNews, Verdict};
@@ -107,7 +107,7 @@ fn exit_left_behind(shared: &Shared, id: MemberId) {
     shared.exit.left_behind.store(true, Ordering::Relaxed);
     // Nobody needs this node's copy any more.
     shared.exit.stop_now.store(true, Ordering::Relaxed);
-    if let Err(error) = crate::signals::request_stop() {
+    if let Err(error) = crate::node::host::signals::request_stop() {
         log::error!("cannot stop: {error}");
     }
 }

@@ -1,6 +1,6 @@
 //! Detects the loss and return of the quorum, and collects what an operator needs to assess a loss.
 
-use crate::limits::JOIN_REQUESTS_MAX;
+use crate::base::limits::JOIN_REQUESTS_MAX;
 use crate::node::runtime::shared::Shared;
 use crate::node::runtime::state::{NodeEvent, NodeState};
 use crate::node::stats::report::{LostQuorum, LostSlot};

@@ -6,9 +6,9 @@
 use std::sync::atomic::Ordering;
 
 use super::shared::Shared;
+use crate::base::limits::MEMBERS_MAX;
 use crate::client::{self, Client};
 use crate::engine::base::reply::Reply;
-use crate::limits::MEMBERS_MAX;
 use crate::net::resolve::{LearnedHost, learned_hosts};
 use crate::node::tasks::client::Transport;
 

@@ -9,9 +9,9 @@ use std::thread::Thread;
 use tokio::sync::Notify;
 
 use super::shard_backlog::Backlog;
+use crate::base::limits::SHARDS_MAX;
 use crate::config::ShardOptions;
 use crate::engine::state::acl::Acl;
-use crate::limits::SHARDS_MAX;
 use crate::numbers::ClusterId;
 use crate::shard::{Node, Revision, View};
 

@@ -7,10 +7,10 @@ use std::time::Duration;
 use futures_lite::future::block_on;
 
 use super::addresses;
-use crate::address::host_of;
+use crate::base::address::host_of;
+use crate::base::limits::LEARNED_CONNECT_MS;
 use crate::client::{Client, ClientError, Reply};
 use crate::config::{Tunables, raw};
-use crate::limits::LEARNED_CONNECT_MS;
 use crate::net::resolve::learned;
 use crate::node::tasks::client::{AsyncClient, Transport};
 use crate::tls::{Dialler, Keys, SharedKeys, is_rejection};

@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::thread;
 use std::time::Duration;
 
-use crate::limits::BUSY_MS_MAX;
+use crate::base::limits::BUSY_MS_MAX;
 use crate::net::peer::KeepaliveSockets;
 use crate::net::ring::LentSocket;
 use crate::net::ring::channels::ping_frame;

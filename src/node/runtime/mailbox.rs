@@ -10,8 +10,10 @@ use std::sync::Arc;
 
 pub use super::payloads::moving::Move;
 pub use super::sender::Mailbox;
-use crate::attachment::Attachment;
 use crate::backup::cold_start::Inventory;
+use crate::base::attachment::Attachment;
+use crate::base::limits::REPLIES_KEPT_BYTES;
+use crate::base::shared_bytes::SharedBytes;
 use crate::engine::base::ceiling::MemoryReport;
 use crate::engine::base::reply::{Lent, Protocol, Reply};
 use crate::engine::command::batch::Batch;
@@ -25,7 +27,6 @@ use crate::engine::state::sessions::notes::Event;
 use crate::engine::state::timing::Notable;
 use crate::engine::state::tracking::{self, Invalidation};
 use crate::level::Level;
-use crate::limits::REPLIES_KEPT_BYTES;
 use crate::net::frame::{Finding, UsageBatch};
 use crate::net::peer::ClusterKey;
 use crate::net::ring::Connection;
@@ -33,7 +34,6 @@ use crate::numbers::{Boot, ClusterId, Index, MemberId, Millis, Stream, Ticket};
 use crate::raft::Lease;
 use crate::raft::types::{Applicant, Entry, Payload};
 use crate::raft::{Committed, FreshNode, GiveUpReason, GivenUp, LogId, ReadReady};
-use crate::shared_bytes::SharedBytes;
 use crate::snapshot::SnapshotError;
 
 use crate::node::runtime::client_pressure::Grant;

@@ -9,10 +9,10 @@ use std::sync::Mutex;
 
 use super::settings::SharedSettings;
 use super::shared::Shared;
+use crate::base::limits::SHARD_TEXT_BYTES_MAX;
 use crate::client;
 use crate::config::HostPort;
 use crate::engine::base::reply::Reply;
-use crate::limits::SHARD_TEXT_BYTES_MAX;
 use crate::node::stats::lock;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

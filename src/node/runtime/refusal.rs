@@ -6,7 +6,7 @@
 
 use std::fmt;
 
-use crate::error_code::ErrorCode;
+use crate::base::error_code::ErrorCode;
 use crate::numbers::{MemberId, Millis};
 
 /// The error code of [`NodeRefusal::NameInUse`].

@@ -5,7 +5,7 @@ use std::io::ErrorKind::{BrokenPipe, ConnectionReset};
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 
-use crate::limits::{RECENT_WARNINGS_MAX, WARNING_INTERVAL_MS};
+use crate::base::limits::{RECENT_WARNINGS_MAX, WARNING_INTERVAL_MS};
 use crate::net::ring::Failure;
 use crate::numbers::Millis;
 use crate::tls::{Port, Refusal};

@@ -19,7 +19,7 @@ use std::time::Instant;
 
 use tokio::sync::Notify;
 
-use crate::limits::{BUSY_MS_MAX, SHARD_BACKLOG_MS, SHARD_FORWARD_BYTES};
+use crate::base::limits::{BUSY_MS_MAX, SHARD_BACKLOG_MS, SHARD_FORWARD_BYTES};
 use crate::node::tasks::wait_until;
 
 /// The memory that an entry takes besides its messages.

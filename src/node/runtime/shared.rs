@@ -15,13 +15,13 @@ use super::state::{AtomicState, DIVERGED, JOINING, NO_LEADER, NodeEvent, NodeSta
 use super::status::{ApplyStatus, ClientCounters, ExitRequest, NetStatus, RaftStatus};
 use crate::level::Level;
 use crate::net::ring::Interface;
+use crate::node::host::signals::request_stop;
 use crate::node::host::stalls::CoreLoads;
 use crate::node::memory::flushed::FlushedData;
 use crate::node::memory::{Ledger, Limits, Memory};
 use crate::node::stats::Observed;
 use crate::numbers::{Boot, Millis};
 use crate::raft::FreshNode;
-use crate::signals::request_stop;
 use crate::sys;
 
 use super::backups::Backups;

@@ -15,12 +15,12 @@ use std::hash::BuildHasher;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use crate::base::hashing::SecretState;
+use crate::base::limits::WATCHED_KEYS_MAX;
 use crate::engine::base::reply::Protocol;
 use crate::engine::command::batch::Sender;
 use crate::engine::command::{CommandId, CommandSpec, NodeCommand};
 use crate::engine::state::acl::User;
-use crate::hashing::SecretState;
-use crate::limits::WATCHED_KEYS_MAX;
 use crate::node::runtime::profiles::PortKind;
 use crate::numbers::Millis;
 

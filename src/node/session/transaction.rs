@@ -10,6 +10,7 @@
 use std::sync::Arc;
 
 use super::is_keyword;
+use crate::base::limits::TRANSACTION_BYTES_MAX;
 use crate::config::{is_of_cluster, value_for_log};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;
@@ -20,7 +21,6 @@ use crate::engine::keyspace::{DATABASES_DEFAULT, database_among};
 use crate::engine::script::says_it_only_reads;
 use crate::engine::state::acl::User;
 use crate::engine::state::sharding::Route;
-use crate::limits::TRANSACTION_BYTES_MAX;
 
 /// A queued command that the node runs itself, after the engine's commands.
 #[derive(Clone, Debug, PartialEq, Eq)]

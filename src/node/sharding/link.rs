@@ -10,10 +10,10 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::base::error_code::ErrorCode;
 use crate::client::{self, ClientError, Reply};
 use crate::config::raw;
 use crate::engine::state::sharding::Standing;
-use crate::error_code::ErrorCode;
 use crate::node::bootstrap::denial;
 use crate::node::runtime::bus::{Bus, Traffic};
 use crate::node::runtime::contact::{Credentials, Unreachable, contact_over, unless_denied};

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use super::Local;
 use super::link::{LinkError, ShardLink, Target};
+use crate::base::limits::{HANDED_OVER_MS, STRAYS_MAX};
 use crate::engine::state::handover::{Elements, Taken};
-use crate::limits::{HANDED_OVER_MS, STRAYS_MAX};
 use crate::node::tasks::sleep;
 
 const RETRY: Duration = Duration::from_millis(50);

@@ -9,9 +9,9 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::lock;
+use crate::base::random::Random;
 use crate::engine::state::hotkeys::top::{Ranking, TopKeys, rank};
 use crate::numbers::Millis;
-use crate::random::Random;
 
 /// Sampling lasts this long after a request. Rates cover one to two such windows.
 const WINDOW_MS: Millis = 5000;

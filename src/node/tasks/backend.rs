@@ -18,7 +18,7 @@ use glommio::{
 use tokio::io::unix::AsyncFd;
 
 use super::Queue;
-use crate::limits::EXECUTOR_RING_DEPTH;
+use crate::base::limits::EXECUTOR_RING_DEPTH;
 use crate::net::ring::Interface;
 
 const NO_PREEMPTION: Duration = Duration::from_secs(365 * 24 * 3600);

@@ -25,7 +25,7 @@ use crate::net::ring::Interface;
 use crate::sys;
 
 /// How many tasks may wait to be started. No submitter has more than one per member.
-const JOBS_MAX: usize = 4 * crate::limits::MEMBERS_MAX;
+const JOBS_MAX: usize = 4 * crate::base::limits::MEMBERS_MAX;
 
 /// How many blocking calls run at a time. The others wait in order.
 const BLOCKING_THREADS_MAX: usize = 8;

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use super::types::{Boot, ClusterId, Configuration, Entry, EntryBody, Index, Member, MemberId};
 use super::types::{Millis, Term};
 use super::{Config, MEMBERS_MAX, Now, Raft};
-use crate::random::Random;
+use crate::base::random::Random;
 
 /// How a listed node describes itself while it is not in a cluster. Ordered by node name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

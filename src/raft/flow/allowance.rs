@@ -1,6 +1,6 @@
 //! Decides which batches fit into the caller's limit on writes.
 
-use crate::limits::{BATCH_WRITTEN_BYTES_MAX, PRE_REPLICATION_BYTES_MIN};
+use crate::base::limits::{BATCH_WRITTEN_BYTES_MAX, PRE_REPLICATION_BYTES_MIN};
 use crate::raft::types::{MemberId, Stream};
 
 /// No batch of small requests is larger.

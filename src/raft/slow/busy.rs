@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 
 use super::timers::Time;
 use super::{BEHIND_UNITS, Local, Member, Monitor, SUSTAINED_UNITS, Vitals};
-use crate::limits::BUSY_MS_MAX;
+use crate::base::limits::BUSY_MS_MAX;
 use crate::numbers::{Index, MemberId, Millis};
 use crate::raft::Raft;
 

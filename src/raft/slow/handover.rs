@@ -181,7 +181,7 @@ impl Monitor {
 
 #[test]
 fn a_leader_hands_over_if_its_engine_is_stuck_but_not_while_it_advances() {
-    use crate::limits::BUSY_MS_MAX;
+    use crate::base::limits::BUSY_MS_MAX;
     use crate::numbers::Index;
     use crate::raft::testing::{at, configuration, settled_leader};
 

@@ -1,7 +1,7 @@
 //! The limits on what a state and a view can hold.
 
 use super::*;
-use crate::limits::{
+use crate::base::limits::{
     SHARD_HISTORY_MAX, SHARD_INITIAL_RANGES_MAX, SHARD_MESSAGE_BYTES_MAX, SHARD_NAME_BYTES_MAX,
     SHARD_NODES_MAX, SHARD_TEXT_BYTES_MAX, SHARDS_MAX,
 };

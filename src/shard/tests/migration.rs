@@ -1,7 +1,7 @@
 //! The stages of a migration, and its refusals.
 
 use super::*;
-use crate::limits::SHARD_QUEUE_MAX;
+use crate::base::limits::SHARD_QUEUE_MAX;
 
 const NO_SUCH: Result<(), Refusal> = Err(Refusal::NoSuchMigration);
 

@@ -15,6 +15,8 @@ use proptest::prelude::*;
 
 use super::format::{ENGINE_SEQUENCE, archive};
 use super::*;
+use crate::base::limits::WATCHED_BYTES_MAX;
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::batch::{Batch, Caller, Command};
@@ -22,11 +24,9 @@ use crate::engine::command::lookup;
 use crate::engine::keyspace::SessionId;
 use crate::engine::state::blocked::WaitEnd;
 use crate::level::Level;
-use crate::limits::WATCHED_BYTES_MAX;
 use crate::numbers::{Index, MemberId, Seq, Term};
 use crate::raft::types::{Configuration, Member, Payload};
 use crate::raft::{SnapshotState, Watermark};
-use crate::random::Random;
 
 const START_MS: u64 = 1_700_000_000_000;
 

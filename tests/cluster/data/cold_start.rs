@@ -3,7 +3,7 @@
 use std::os::unix::fs::symlink;
 use std::{fs, thread};
 
-use mayfly::random::Random;
+use mayfly::base::random::Random;
 use rustix::process::Signal;
 use support::process::{addresses, refusal, variable};
 use support::scratch::Scratch;

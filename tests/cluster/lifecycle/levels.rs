@@ -1,8 +1,8 @@
 //! The cluster's feature level, and divergence detection between nodes.
 
+use mayfly::base::random::Random;
 use mayfly::engine::keyspace::Keyspace;
 use mayfly::level::Level;
-use mayfly::random::Random;
 
 use crate::client::Value;
 use crate::cluster::{Cluster, Layout, check_same_digests, on_both_layouts};

@@ -4,7 +4,7 @@
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, on_both_layouts, start_node};
 use crate::permit;
-use mayfly::limits::RING_BYTES;
+use mayfly::base::limits::RING_BYTES;
 
 use crate::data::snapshot::check_same_digests;
 use crate::process::{anonymous_memory, free_ports};

@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use mayfly::limits::SLOT_HOLD_MS_MAX;
+use mayfly::base::limits::SLOT_HOLD_MS_MAX;
 use support::client::{Client, Value};
 use support::shards::Shards;
 use support::wait::{self, LONG};

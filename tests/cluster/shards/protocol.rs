@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use mayfly::limits::SLOT_HOLD_MS_MAX;
+use mayfly::base::limits::SLOT_HOLD_MS_MAX;
 use mayfly::shard::{self, Enrollment, Incarnation, Request, Shard, SlotSet, View};
 use rustix::process::Signal;
 use support::client::{Client, Value};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mayfly::limits::{SHARD_BACKLOG_BYTES_MAX, SHARD_BACKLOG_MS};
+use mayfly::base::limits::{SHARD_BACKLOG_BYTES_MAX, SHARD_BACKLOG_MS};
 use support::client::{Client, Value};
 use support::shards::Shards;
 use support::wait::{self, LONG};

@@ -20,12 +20,12 @@ pub const SWITCH: &str = "MAYFLY_MUTANT";
 const SOURCES: [&str; 8] = [
     "src/raft",
     "src/shard",
-    "src/address.rs",
-    "src/attachment.rs",
-    "src/limits.rs",
+    "src/base/address.rs",
+    "src/base/attachment.rs",
+    "src/base/limits.rs",
     "src/numbers.rs",
-    "src/random.rs",
-    "src/shared_bytes.rs",
+    "src/base/random.rs",
+    "src/base/shared_bytes.rs",
 ];
 
 /// Suites that drive the core from outside, and their folders.

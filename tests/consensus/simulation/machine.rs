@@ -51,6 +51,7 @@ pub use engine::EngineMachine;
 
 #[cfg(not(core_only))]
 mod engine {
+    use mayfly::base::random::Random;
     use mayfly::engine::Engine;
     use mayfly::engine::base::reply::Reply;
     use mayfly::engine::command::batch::{ArchivedBatch, Batch, Commands};
@@ -59,7 +60,6 @@ mod engine {
     use mayfly::node::apply_role::StateMachine;
     use mayfly::raft::SnapshotState;
     use mayfly::raft::types::{Entry, Index, Millis, Payload};
-    use mayfly::random::Random;
     use mayfly::snapshot::{
         ReadProgress, Reader, WriteProgress, Writer, read_consensus, write_consensus,
     };

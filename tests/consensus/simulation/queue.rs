@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use mayfly::base::random::Random;
 use mayfly::engine::Ran;
 use mayfly::engine::base::reply::{Protocol, Reply};
 use mayfly::engine::command::batch::{ArchivedBatch, Batch, Caller};
@@ -16,7 +17,6 @@ use mayfly::node::apply_role::StateMachine;
 use mayfly::raft::message::{Body, Message};
 use mayfly::raft::types::{Entry, EntryBody, Index, MemberId, Payload, Ticket};
 use mayfly::raft::{Config, FreshNode, Now, Output, Raft};
-use mayfly::random::Random;
 
 use crate::bootstrap::fresh_node;
 use crate::rng::Rng;

@@ -3,7 +3,8 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
-use mayfly::attachment::{Attachment, AttachmentId};
+use mayfly::base::attachment::{Attachment, AttachmentId};
+use mayfly::base::random::Random;
 use mayfly::engine::Engine;
 use mayfly::engine::base::reply::{Protocol, Reply};
 use mayfly::engine::command::batch::{Batch, Called, Caller, Sender};
@@ -24,7 +25,6 @@ use mayfly::raft::types::{
     Seq, Term,
 };
 use mayfly::raft::{SnapshotState, Watermark};
-use mayfly::random::Random;
 use mayfly::snapshot::{Reader, write, write_consensus};
 use rkyv::util::AlignedVec;
 

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use mayfly::base::random::Random;
 use mayfly::engine::base::reply::{Protocol, Reply};
 use mayfly::engine::command::batch::{Batch, Caller};
 use mayfly::engine::command::{Flags, Handler, lookup, spec};
@@ -9,7 +10,6 @@ use mayfly::level::{LEVELS, Level};
 use mayfly::node::apply_role::StateMachine;
 use mayfly::numbers::{Index, MemberId, Seq, Term};
 use mayfly::raft::types::{Entry, EntryBody, Payload};
-use mayfly::random::Random;
 use mayfly::snapshot::{Reader, write};
 use rkyv::util::AlignedVec;
 use xxhash_rust::xxh3::xxh3_64;

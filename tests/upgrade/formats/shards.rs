@@ -1,11 +1,11 @@
 //! Samples of what shards send each other, and of the state that it leaves.
 
+use mayfly::base::random::Random;
 use mayfly::engine::Engine;
 use mayfly::engine::base::reply::Reply;
 use mayfly::engine::command::batch::Batch;
 use mayfly::engine::command::lookup;
 use mayfly::numbers::Index;
-use mayfly::random::Random;
 use mayfly::shard::{
     Details, Enrollment, Health, Incarnation, Node, Progress, Request, SlotSet, View, apply, encode,
 };

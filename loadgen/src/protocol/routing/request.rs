@@ -1,10 +1,10 @@
 //! Finds the keys of an encoded request, with the server's command table.
 
+use mayfly::base::resp::{self, Header};
 use mayfly::engine::base::slot::key_slot;
 use mayfly::engine::command::keys_of;
 use mayfly::engine::command::table::{lookup, spec};
 use mayfly::engine::state::sharding::{Route, route};
-use mayfly::resp::{self, Header};
 
 /// The name and the arguments of a RESP array. Empty for an inline command.
 pub fn decode(request: &[u8]) -> Vec<&[u8]> {

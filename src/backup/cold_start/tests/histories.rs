@@ -5,8 +5,8 @@ use std::panic::catch_unwind;
 
 use super::world::{CACHE, FRAGMENTS, INTERVAL_MS, ORDERS, QUEUE, RANGES, SESSIONS, WHOLE, World};
 use crate::backup::cold_start::State;
+use crate::base::random::Random;
 use crate::engine::export::rdb::backup::Mark;
-use crate::random::Random;
 
 /// Returns one of the `steps`, and a machine.
 fn choose(steps: &'static str, world: &mut World, random: &mut Random) -> (&'static str, usize) {

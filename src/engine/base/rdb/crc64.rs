@@ -87,7 +87,7 @@ mod tests {
     fn checksums_are_those_of_the_catalogue() {
         assert_eq!(checksum(b"123456789"), 0xe9c6_d914_c4b8_d9ca);
         assert_eq!(checksum(b""), 0);
-        let mut random = crate::random::Random::new(1);
+        let mut random = crate::base::random::Random::new(1);
         let bytes = Vec::from_iter((0..600).map(|_| random.next() as u8));
         for len in 0..bytes.len() {
             let slow = |crc: u64, byte: &u8| {

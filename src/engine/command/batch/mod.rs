@@ -34,7 +34,7 @@ use rkyv::{Archive, Serialize};
 use smallvec::SmallVec;
 
 use super::{CommandId, command_count, spec};
-use crate::attachment::{Attachment, AttachmentId};
+use crate::base::attachment::{Attachment, AttachmentId};
 use crate::engine::base::reply::Protocol;
 pub use preview::{Preview, Previews};
 

@@ -3,7 +3,7 @@
 //! It is stored as a first command with one argument, and marks that no real command has.
 
 use super::{ArchivedBatch, Batch, Commands, MARK_RESP3};
-use crate::attachment::Attachment;
+use crate::base::attachment::Attachment;
 
 const HEAD: u32 = MARK_RESP3;
 

@@ -1,8 +1,8 @@
 use super::*;
+use crate::base::random::Random;
 use crate::engine::Quota;
 use crate::engine::base::reply::Reply;
 use crate::engine::command::{lookup, table};
-use crate::random::Random;
 
 fn push(batch: &mut Batch, database: u8, line: &str) {
     let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();

@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use crate::base::shared_bytes::SharedBytes;
 use crate::engine::base::rdb::{
     FieldDeadlines, OVERSIZED_BYTES, VERSION, VERSION_EXPIRING, VERSION_VALKEY, Window, Writer,
     crc64, kind,
@@ -24,7 +25,6 @@ use crate::engine::types::resume::{self, Position};
 use crate::engine::types::set::Set;
 use crate::engine::types::value::ValueRef;
 use crate::shard::SlotSet;
-use crate::shared_bytes::SharedBytes;
 
 /// Uses the keyspace's snapshot iterator. The caller must not start or end another iteration before
 /// the last piece, and must end this one if it aborts.

@@ -2,8 +2,8 @@
 //! footer.
 
 use super::body_of;
+use crate::base::limits::LIBRARIES_MAX;
 use crate::engine::base::rdb::{Bytes, Input, RdbError, Result, VERSION, Writer, close};
-use crate::limits::LIBRARIES_MAX;
 
 /// The opcode that precedes a library's code.
 const FUNCTION: u8 = 245;

@@ -1,4 +1,5 @@
 use super::*;
+use crate::base::random::Random;
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::rdb::length;
 use crate::engine::base::rdb::packed::ListpackWriter;
@@ -8,7 +9,6 @@ use crate::engine::types::list::{End, List};
 use crate::engine::types::set::Set;
 use crate::engine::types::sorted_set::{SortedSet, SortedSetEncoding};
 use crate::engine::types::stream::{Delivery, Group, Stream, StreamId};
-use crate::random::Random;
 
 /// A body with the footer of this version.
 fn payload(body: &[u8], version: u16) -> Vec<u8> {

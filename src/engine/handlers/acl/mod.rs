@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::Context;
 use super::context::budget::headroom;
+use crate::base::limits::USERS_BYTES_MAX;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::pools::Kind;
 use crate::engine::base::reply::Reply;
@@ -20,7 +21,6 @@ use crate::engine::state::acl::{
     names_of_category, parse_line, working_bytes,
 };
 use crate::level::Level;
-use crate::limits::USERS_BYTES_MAX;
 
 type Result = std::result::Result<(), CommandError>;
 

@@ -1,7 +1,7 @@
+use crate::base::limits::USERS_BYTES_MAX;
 use crate::engine::base::reply::Protocol;
 use crate::engine::testing::{check, check_all, check3, engine, run_line, run_words};
 use crate::level::Level;
-use crate::limits::USERS_BYTES_MAX;
 
 fn text(engine: &mut crate::engine::Engine, line: &str) -> String {
     let reply = run_line(engine, Protocol::Resp2, line);

@@ -1,15 +1,15 @@
 //! Tests of blocked clients: the order in which they are unblocked, their replies, and the other
 //! ways of unblocking.
 
+use crate::base::limits::WAITING_BYTES_MAX;
+use crate::base::random::Random;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::batch::{Batch, Caller};
 use crate::engine::command::lookup;
 use crate::engine::state::blocked::WaitEnd;
 use crate::engine::testing::{advance, check, check_all, engine};
 use crate::engine::{Engine, Ran};
-use crate::limits::WAITING_BYTES_MAX;
 use crate::numbers::MemberId;
-use crate::random::Random;
 
 /// Runs a command in database 0 for a session of member 3. Returns `None` if it blocks.
 pub fn say(engine: &mut Engine, session: u64, line: &str) -> Option<String> {

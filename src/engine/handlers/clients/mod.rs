@@ -1,6 +1,7 @@
 //! Internal commands that make the clients of all nodes look like those of one server.
 
 use super::Context;
+use crate::base::limits::{DIRECTORY_NAME_BYTES_MAX, NODE_MESSAGE_BYTES_MAX};
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
@@ -12,7 +13,6 @@ use crate::engine::state::pause::{Pause, Paused};
 use crate::engine::state::pubsub::directory::{self, Owner, Row};
 use crate::engine::state::pubsub::{Question, Topic};
 use crate::level::Feature;
-use crate::limits::{DIRECTORY_NAME_BYTES_MAX, NODE_MESSAGE_BYTES_MAX};
 use crate::numbers::MemberId;
 
 /// RAFT.SUBSCRIBERS changes the subscriber directory:

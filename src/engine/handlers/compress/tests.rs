@@ -1,3 +1,4 @@
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol::Resp2;
 use crate::engine::command::lookup;
@@ -9,7 +10,6 @@ use crate::engine::types::string::compression::tests::{
 };
 use crate::level::Level;
 use crate::numbers::Index;
-use crate::random::Random;
 use crate::snapshot::{Reader, WriteProgress, Writer};
 use crate::sys::counting::heap_bytes;
 

@@ -12,6 +12,7 @@ pub(crate) mod work;
 use std::sync::Arc;
 
 use super::debug::Crash;
+use crate::base::random::Random;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::reply::Reply;
 use crate::engine::base::settings::Settings;
@@ -43,7 +44,6 @@ use crate::engine::state::tracking::Tracking;
 use crate::engine::types::json::dialect::Dialect;
 use crate::level::Level;
 use crate::numbers::{MemberId, Millis};
-use crate::random::Random;
 use panics::Panics;
 use rollback::Checkpoints;
 use time::ScriptClock;

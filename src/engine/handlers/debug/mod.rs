@@ -6,6 +6,7 @@
 
 use super::Context;
 use super::cost;
+use crate::base::limits::{POPULATE_BYTES_MAX, POPULATE_KEYS_MAX};
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::{integer, parse_integer};
@@ -19,7 +20,6 @@ use crate::engine::keyspace::{Entry, Keyspace, database_among};
 use crate::engine::types::hash::HashEncoding;
 use crate::engine::types::set::SetEncoding;
 use crate::engine::types::value::{Value, ValueRef};
-use crate::limits::{POPULATE_BYTES_MAX, POPULATE_KEYS_MAX};
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 

@@ -19,6 +19,7 @@
 
 use super::Context;
 use super::shard::keyless::SLOTS_MOVED;
+use crate::base::glob;
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
@@ -29,7 +30,6 @@ use crate::engine::command::Cost::Plain;
 use crate::engine::command::Effect::Journaled;
 use crate::engine::command::{Categories, CommandSpec, Docs, Flags, Forward, Keys, NodeCommand};
 use crate::engine::types::value::TYPES;
-use crate::glob;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 

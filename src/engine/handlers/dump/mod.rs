@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use super::Context;
 use super::cost;
+use crate::base::shared_bytes::SHARED_LEN_MIN;
 use crate::engine::base::bytes::{SmallBytes, is_word};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
@@ -22,7 +23,6 @@ use crate::engine::types::string::StringValue;
 use crate::engine::types::value::{Value, ValueRef};
 use crate::level::{Feature, Level};
 use crate::numbers::Millis;
-use crate::shared_bytes::SHARED_LEN_MIN;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 

@@ -1,9 +1,9 @@
 use super::{Value, rdb};
+use crate::base::shared_bytes::SharedBytes;
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol;
 use crate::engine::testing::{advance, check, check_all, check3, engine, run_line, run_words};
 use crate::engine::types::string::Digits;
-use crate::shared_bytes::SharedBytes;
 
 fn bytes(hexadecimal: &str) -> Vec<u8> {
     let digits = hexadecimal.as_bytes().chunks_exact(2);

@@ -1,3 +1,4 @@
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::batch::Batch;
@@ -8,7 +9,6 @@ use crate::engine::testing::{START_MS, advance, check, check_all, engine, run_wo
 use crate::engine::types::hash::Hash;
 use crate::engine::types::list::{End, List};
 use crate::engine::types::value::Value;
-use crate::random::Random;
 
 const READ_ONLY: &str = "-READONLY You can't write against a read only replica.\r\n";
 

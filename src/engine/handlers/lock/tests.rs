@@ -1,5 +1,7 @@
 //! Tests of locks: who acquires them, with which tokens, and what releases them.
 
+use crate::base::limits::LOCKS_BYTES_MAX;
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::batch::Batch;
@@ -9,9 +11,7 @@ use crate::engine::keyspace::SessionId;
 use crate::engine::state::locks::{Grant, Holder};
 use crate::engine::testing::{START_MS, advance, check_all, check3, engine, run_words};
 use crate::engine::types::value::Value;
-use crate::limits::LOCKS_BYTES_MAX;
 use crate::numbers::MemberId;
-use crate::random::Random;
 
 /// The first token of a fresh test engine.
 const FIRST: u64 = START_MS * 1000;

@@ -1,13 +1,13 @@
 //! Tests of putting elements back: their position, their order, and which client gets them next.
 
+use crate::base::limits::{HANDED_OVER_BYTES_MAX, HANDED_OVER_MS};
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol;
 use crate::engine::handlers::blocking::tests::{say_in, served};
 use crate::engine::keyspace::SessionId;
 use crate::engine::testing::{advance, engine, replicate};
-use crate::limits::{HANDED_OVER_BYTES_MAX, HANDED_OVER_MS};
 use crate::numbers::MemberId;
-use crate::random::Random;
 
 /// Runs a command as the next log entry for a (member, session) pair. Returns its reply, which is
 /// empty if the client blocks.

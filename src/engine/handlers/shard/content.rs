@@ -7,6 +7,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use super::bus::addressed;
 use super::{Context, Result};
+use crate::base::limits::{SHARD_MESSAGE_BYTES_MAX, USERS_BYTES_MAX};
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::pools::Kind;
@@ -17,7 +18,6 @@ use crate::engine::command::{Flags, lookup, resolve, spec};
 use crate::engine::export::rdb;
 use crate::engine::script::{self, RestorePolicy};
 use crate::engine::state::acl::Seed;
-use crate::limits::{SHARD_MESSAGE_BYTES_MAX, USERS_BYTES_MAX};
 use crate::shard::revision::{Change, OUT_OF_TURN, Part, Turn};
 use crate::shard::{self, Refusal, Revision};
 

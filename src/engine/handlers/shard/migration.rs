@@ -4,11 +4,11 @@
 use std::cmp::Reverse;
 
 use super::Context;
+use crate::base::limits::SHARD_QUEUE_MAX;
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;
 use crate::engine::base::reply::Reply;
-use crate::limits::SHARD_QUEUE_MAX;
 use crate::shard::{self, JobId, Outcome, Refusal, Request, SLOT_COUNT, Shard, SlotSet, Stage};
 
 type Result<T = ()> = std::result::Result<T, CommandError>;

@@ -1,13 +1,13 @@
 //! Tests of WATCH and EXEC in the engine: what triggers a watch and what does not.
 
+use crate::base::limits::WATCHED_KEYS_MAX;
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::batch::{Batch, Caller, Command};
 use crate::engine::command::{CommandId, lookup};
 use crate::engine::testing::{START_MS, advance, check, engine};
-use crate::limits::WATCHED_KEYS_MAX;
 use crate::numbers::MemberId;
-use crate::random::Random;
 
 fn id(name: &str) -> CommandId {
     lookup(name.as_bytes()).unwrap()

@@ -1,8 +1,8 @@
 use super::*;
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::keyspace::{Deadline, Victims};
 use crate::engine::testing::{check, check_all, engine};
-use crate::random::Random;
 
 const CAPACITY: usize = 1000;
 const REQUESTS: usize = 45 * CAPACITY;

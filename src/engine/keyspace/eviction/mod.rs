@@ -12,10 +12,10 @@ mod tests;
 
 use super::table::{Position, Table};
 use super::{EntryRef, Keyspace};
+use crate::base::limits::BATCH_BYTES_MAX;
+use crate::base::random::Random;
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::settings::Policy;
-use crate::limits::BATCH_BYTES_MAX;
-use crate::random::Random;
 
 /// The bounds on the keys in a sample. The largest takes 2 MiB and about a millisecond; if it is
 /// too small for the goal, fewer victims are chosen.

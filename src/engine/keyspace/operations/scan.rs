@@ -4,10 +4,10 @@ use std::hash::{Hash, Hasher as _};
 
 use rapidhash::v3::{RapidSecrets, RapidStreamHasherV3};
 
+use crate::base::random::Random;
 use crate::engine::keyspace::entry::Deadlines;
 use crate::engine::keyspace::parts::Part;
 use crate::engine::keyspace::{EntryRef, Keyspace};
-use crate::random::Random;
 
 pub(crate) const SHORT_CURSOR_BASE: u64 = 1 << 46;
 

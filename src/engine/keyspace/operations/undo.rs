@@ -17,6 +17,7 @@ use std::ops::Range;
 
 use indexmap::IndexMap;
 
+use crate::base::hashing::SecretState;
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::deadline::StoredDeadline;
 use crate::engine::keyspace::removed_entries::{PACKED_BYTES_MAX, RemovedEntries};
@@ -24,7 +25,6 @@ use crate::engine::keyspace::table::Position;
 use crate::engine::keyspace::{Change, Database, Entry, EntryRef, Keyspace, Place};
 use crate::engine::types::containers::undo_log::UndoLog;
 use crate::engine::types::value::{Value, ValueRef};
-use crate::hashing::SecretState;
 
 /// Up to this size, copying an entry is about as fast as starting an undo log for it.
 const COPIED_BYTES_MAX: usize = 192;

@@ -2,6 +2,7 @@
 
 use super::fields;
 use super::memory::Scope;
+use crate::base::shared_bytes::{STORED_IN_PLACE_LEN_MIN, SharedBytes};
 use crate::engine::base::bytes::are_same;
 use crate::engine::base::deadline::StoredDeadline;
 use crate::engine::base::error::CommandError;
@@ -14,7 +15,6 @@ use crate::engine::keyspace::{Change, Deadline, Entry, EntryRef, Keyspace, Notif
 use crate::engine::types::encoding_limits::EncodingLimits;
 use crate::engine::types::string::StringValue;
 use crate::engine::types::value::{Kind, Readable, Value};
-use crate::shared_bytes::{STORED_IN_PLACE_LEN_MIN, SharedBytes};
 
 impl Keyspace {
     /// Looks up a live value for writing, and bumps its version.

@@ -3,10 +3,10 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
+use crate::base::random::Random;
 use crate::engine::base::deadline::StoredDeadline;
 use crate::engine::types::string::StringValue;
 use crate::engine::types::value::Readable;
-use crate::random::Random;
 
 /// The string and the deadline of each key.
 type Model = BTreeMap<Vec<u8>, (Vec<u8>, Millis)>;

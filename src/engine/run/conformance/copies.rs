@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use super::{assert_snapshot, samples};
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::Reply;
 use crate::engine::command::batch::Command;
 use crate::engine::command::{lookup, spec};
 use crate::engine::testing::{START_MS, advance, engine, words};
 use crate::engine::types::value::TYPES;
-use crate::random::Random;
 use crate::sys::counting::heap_bytes;
 
 /// The commands that create a value of about 2 MB, and a small change. `%` stands for padding.

@@ -16,6 +16,7 @@ use std::fmt::Debug;
 
 use self::cases::check;
 use self::samples::{COMPACT, LARGE, Sample, filled};
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::batch::Command;
@@ -30,7 +31,6 @@ use crate::engine::testing::{
     words,
 };
 use crate::numbers::Index;
-use crate::random::Random;
 use crate::snapshot::{Reader, WriteProgress, Writer};
 
 /// The most that a small change may send. A large fixture takes more.

@@ -4,11 +4,11 @@
 //! records of when something happened, and the times inside values, such as those of streams.
 
 use super::Engine;
+use crate::base::random::Random;
 use crate::engine::base::reply::Reply;
 use crate::engine::base::skew::Skew;
 use crate::engine::base::steps::Direction;
 use crate::numbers::Millis;
-use crate::random::Random;
 use crate::shard::{self, Request};
 
 impl Engine {

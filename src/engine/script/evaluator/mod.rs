@@ -24,8 +24,8 @@ mod values;
 use smallvec::SmallVec;
 
 use super::direct::CALL;
+use crate::base::limits::{SHORTCUT_INSTRUCTIONS_MAX, SHORTCUT_SOURCE_BYTES_MAX};
 use crate::engine::base::heap::allocated;
-use crate::limits::{SHORTCUT_INSTRUCTIONS_MAX, SHORTCUT_SOURCE_BYTES_MAX};
 use crate::sys::lua::{Service, Token};
 use code::{Code, Entry, Instruction, Operation, REGISTERS};
 use values::{Global, Heap, Span, Value, Values};

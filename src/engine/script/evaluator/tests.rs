@@ -1,10 +1,10 @@
 //! Compares the bytecode evaluator with Lua.
 
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol;
 use crate::engine::script::Sha;
 use crate::engine::testing::{check, engine, run_words};
-use crate::random::Random;
 
 /// Two engines. The second runs every script in Lua.
 struct Twins([Engine; 2]);

@@ -4,9 +4,9 @@
 use std::ops::Range;
 
 use super::code::{Arithmetic, Literal};
+use crate::base::limits::{SHORTCUT_TEXT_BYTES_MAX, SHORTCUT_VALUES_MAX};
 use crate::engine::base::number::parse_integer;
 use crate::engine::script::convert::plain_integer;
-use crate::limits::{SHORTCUT_TEXT_BYTES_MAX, SHORTCUT_VALUES_MAX};
 use crate::sys::lua::{Service, Token};
 
 /// Every payload is a 64-bit integer, so that the compiler keeps a value in two CPU registers.

@@ -1,7 +1,7 @@
 //! Charges scripts for library work and bytes that the VM does not count.
 
 use super::call::{Call, Result};
-use crate::limits::SCRIPT_TEXT_BYTES_MAX;
+use crate::base::limits::SCRIPT_TEXT_BYTES_MAX;
 
 /// The work of encoding or decoding one value, not counting its bytes. Lua adds that of creating
 /// strings and tables.

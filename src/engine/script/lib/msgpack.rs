@@ -9,7 +9,7 @@ use super::call::{
 };
 use super::keys::{Key, Ranked, keys};
 use super::meter::{Meter, SETUP_WORK, TOO_LONG};
-use crate::limits::SCRIPT_NESTING_MAX;
+use crate::base::limits::SCRIPT_NESTING_MAX;
 use crate::sys::lua::frame::{Builder, Draft};
 
 /// Tables nested deeper than this are packed as nil.

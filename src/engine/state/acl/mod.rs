@@ -270,7 +270,7 @@ impl Acl {
         self.users.iter()
     }
 
-    /// The bytes that count towards [`USERS_BYTES_MAX`](crate::limits::USERS_BYTES_MAX).
+    /// The bytes that count towards [`USERS_BYTES_MAX`](crate::base::limits::USERS_BYTES_MAX).
     pub fn bytes(&self) -> usize {
         self.users.bytes() + self.requirepass.len()
     }

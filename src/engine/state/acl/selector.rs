@@ -7,8 +7,8 @@ use super::commands::{CommandSet, Named, category, find, full_name, ids_of_categ
 use super::databases::Databases;
 use super::ordered_map::OrderedMap;
 use super::{CallSite, Denial, RuleError, is_foreign_rule};
+use crate::base::glob::{covers, glob_match};
 use crate::engine::command::{Channels, CommandId, Flags, KeyAccess, lookup, spec, used_keys};
-use crate::glob::{covers, glob_match};
 
 /// The access permitted to keys that match a pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

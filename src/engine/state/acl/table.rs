@@ -111,7 +111,7 @@ mod tests {
     use super::*;
     use std::collections::BTreeMap;
 
-    use crate::random::Random;
+    use crate::base::random::Random;
 
     #[test]
     fn it_holds_what_a_map_holds_and_shares_what_did_not_change() {

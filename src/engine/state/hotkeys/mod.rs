@@ -20,11 +20,11 @@ use std::collections::BTreeMap;
 pub use self::report::Report;
 pub use self::session::Session;
 use self::top::TopKeys;
+use crate::base::random::Random;
 use crate::engine::base::slot::key_slot;
 use crate::engine::command::batch::Command;
 use crate::engine::command::{keys_of, spec};
 use crate::numbers::{MemberId, Millis};
-use crate::random::Random;
 
 /// Longer keys are counted and shown by this many of their first bytes.
 const KEY_BYTES_MAX: usize = 512;

@@ -3,7 +3,7 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::limits::SHARD_TEXT_BYTES_MAX;
+use crate::base::limits::SHARD_TEXT_BYTES_MAX;
 
 /// Twice the size that Redis recommends as the limit of a cluster.
 const NODES_MAX: usize = 2000;

@@ -4,7 +4,7 @@
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::{Import, Phase, Reached};
-use crate::limits::{SHARD_NODES_MAX, SHARD_TEXT_BYTES_MAX, SHARDS_MAX};
+use crate::base::limits::{SHARD_NODES_MAX, SHARD_TEXT_BYTES_MAX, SHARDS_MAX};
 use crate::numbers::Millis;
 use crate::shard::SlotSet;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::limits::SHARD_BACKLOG_BYTES_MAX;
+use crate::base::limits::SHARD_BACKLOG_BYTES_MAX;
 
 /// Set in the length of a channel of SPUBLISH.
 const SHARDED: u32 = 1 << 31;

@@ -29,9 +29,9 @@ use rkyv::{Archive, Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use self::forwarding::Forwarding;
+use crate::base::glob::glob_match;
+use crate::base::limits::PUBLISHED_BYTES_MAX;
 use crate::engine::base::reply::Reply;
-use crate::glob::glob_match;
-use crate::limits::PUBLISHED_BYTES_MAX;
 use crate::numbers::Stream;
 
 /// A list of at least this many receivers is compared with those of so many earlier deliveries, so

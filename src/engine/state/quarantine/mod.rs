@@ -5,10 +5,10 @@ use std::fmt::Write;
 
 use xxhash_rust::xxh3::Xxh3;
 
+use crate::base::limits::QUARANTINED_MAX;
 use crate::engine::base::error::CommandError;
 use crate::engine::command::batch::{Command, Commands};
 use crate::engine::command::{Handler, resolve, spec};
-use crate::limits::QUARANTINED_MAX;
 
 /// An id holds a hash of the request in this many low bits and the command id above them, so other
 /// commands can be admitted without hashing.

@@ -1,11 +1,11 @@
 use super::*;
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::Reply;
 use crate::engine::command::batch::Batch;
 use crate::engine::command::lookup;
 use crate::engine::testing::{check, engine, words};
 use crate::numbers::MemberId;
-use crate::random::Random;
 
 /// A command, or a transaction of several commands separated by `|`.
 fn batch(line: &str) -> Batch {

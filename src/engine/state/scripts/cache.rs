@@ -9,7 +9,7 @@ use sha1::{Digest, Sha1};
 
 use super::library::Libraries;
 use super::shebang::ScriptFlags;
-use crate::limits::{SCRIPT_CACHE_BYTES_MAX, SCRIPTS_OF_EVAL_MAX};
+use crate::base::limits::{SCRIPT_CACHE_BYTES_MAX, SCRIPTS_OF_EVAL_MAX};
 
 /// The SHA1 of a script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

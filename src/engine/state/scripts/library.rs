@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use super::cache::Sha;
 use super::shebang::ScriptFlags;
+use crate::base::limits::{LIBRARIES_MAX, LIBRARY_BYTES_MAX};
 use crate::engine::base::error::CommandError;
 use crate::engine::keyspace::digest_of;
-use crate::limits::{LIBRARIES_MAX, LIBRARY_BYTES_MAX};
 
 /// A function registered by a library.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use memchr::memmem;
 
+use crate::base::resp;
 use crate::engine::base::error::CommandError;
-use crate::resp;
 
 /// The receipt of a blocked command that was cancelled, and should be sent again.
 pub(crate) const NOT_RUN: &[u8] = b"?\r\n";

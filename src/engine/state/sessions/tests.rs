@@ -5,14 +5,14 @@ use std::collections::VecDeque;
 
 use super::notes::{Address, Event, Note, Notes, Span, Subject};
 use super::receipts::{History, NOT_RUN, Receipts};
+use crate::base::random::Random;
+use crate::base::resp::{self, Header};
 use crate::engine::Engine;
 use crate::engine::base::reply::{Protocol, Reply, ReplyBound};
 use crate::engine::command::batch::{Batch, Caller};
 use crate::engine::command::lookup;
 use crate::engine::testing::{advance, engine, flat};
 use crate::numbers::{Index, MemberId};
-use crate::random::Random;
-use crate::resp::{self, Header};
 use crate::snapshot::{Reader, write};
 
 const GRACE_MS: u64 = 1000;

@@ -1,12 +1,12 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::*;
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::Reply;
 use crate::engine::command::batch::Batch;
 use crate::engine::command::lookup;
 use crate::engine::testing::engine;
-use crate::random::Random;
 
 /// Each reading advances the test clock by this many nanoseconds.
 const TICK: u64 = 1000;

@@ -22,12 +22,12 @@ use indexmap::IndexMap;
 use smallvec::SmallVec;
 
 use super::pubsub::Subscriber;
+use crate::base::hashing::SecretState;
+use crate::base::limits::{INVALIDATED_BYTES_MAX, TRACKED_KEYS_DEFAULT};
+use crate::base::random::Random;
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::keyspace::{Changed, SessionId};
-use crate::hashing::SecretState;
-use crate::limits::{INVALIDATED_BYTES_MAX, TRACKED_KEYS_DEFAULT};
 use crate::numbers::MemberId;
-use crate::random::Random;
 
 /// A client's CLIENT TRACKING options.
 #[derive(Clone, Debug, PartialEq, Eq)]

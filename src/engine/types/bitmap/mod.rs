@@ -267,7 +267,7 @@ impl Field {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::random::Random;
+    use crate::base::random::Random;
 
     fn bytes(random: &mut Random, len: usize) -> Vec<u8> {
         // The search skips long runs of equal bits.

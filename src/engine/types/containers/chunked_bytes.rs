@@ -149,7 +149,7 @@ impl<B: Buffer> ChunkedBytes<B> {
 fn an_array_and_its_snapshot_behave_like_two_vectors() {
     use super::chunk::Retained;
     fn check<B: Buffer>() {
-        let (mut random, retained) = (crate::random::Random::new(1), Retained::unlimited());
+        let (mut random, retained) = (crate::base::random::Random::new(1), Retained::unlimited());
         let mut below = |end: usize| random.next() as usize % end;
         let (mut array, mut model) = (ChunkedBytes::<B>::default(), Vec::new());
         for _ in 0..20 {

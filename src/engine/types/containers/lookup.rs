@@ -6,7 +6,7 @@ use std::hash::{BuildHasher, Hasher};
 use smallvec::SmallVec;
 
 use super::positions::Bucket;
-use crate::hashing::SecretState;
+use crate::base::hashing::SecretState;
 use crate::sys::{prefetch, prefetch_all};
 
 /// Members prefetched at a time.

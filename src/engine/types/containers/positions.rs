@@ -313,7 +313,7 @@ impl Positions {
 
 #[test]
 fn equal_and_extreme_hashes_are_found_as_the_index_grows_and_shrinks() {
-    let mut random = crate::random::Random::new(1);
+    let mut random = crate::base::random::Random::new(1);
     let (mut positions, mut hashes) = (Positions::default(), Vec::new());
     for step in 0..16_000 {
         if step < 8000 {

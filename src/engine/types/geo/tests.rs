@@ -2,7 +2,7 @@ use std::collections::HashSet;
 use std::ops::{Bound, RangeBounds};
 
 use super::{Area, LATITUDE_MAX, LONGITUDE_MAX, Point, Polygon, Shape};
-use crate::random::Random;
+use crate::base::random::Random;
 
 fn point(random: &mut Random) -> Point {
     let mut degrees = |max: f64| (random.below(2_000_001) as f64 / 1e6 - 1.0) * max;

@@ -6,8 +6,8 @@ use proptest::prelude::*;
 
 use super::table::PAIR_OVERHEAD_BYTES;
 use super::*;
+use crate::base::random::Random;
 use crate::engine::types::data_type::DataType;
-use crate::random::Random;
 
 #[derive(Clone, Debug)]
 enum Operation {

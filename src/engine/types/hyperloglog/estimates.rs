@@ -9,7 +9,7 @@ use std::cell::RefCell;
 use std::sync::{Arc, Weak};
 
 use super::{Corrupted, estimate};
-use crate::random::Random;
+use crate::base::random::Random;
 
 const SETS: usize = 256;
 const WAYS: usize = 8;

@@ -2,7 +2,7 @@ use super::{
     Corrupted, DENSE, ENCODING_AT, HEADER_BYTES, REGISTERS, SPARSE, Union, add, empty, estimate,
     is_one, murmur, observe, sparse,
 };
-use crate::random::Random;
+use crate::base::random::Random;
 
 fn registers(bytes: &[u8]) -> Vec<u8> {
     if bytes[ENCODING_AT] == DENSE {

@@ -1,12 +1,12 @@
 use serde_json::{Value, json};
 
 use super::commands::tests::{call, repeat};
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::rdb::{Writer, close};
 use crate::engine::base::reply::Protocol::Resp2;
 use crate::engine::export::transfer::payload::read_argument;
 use crate::engine::testing::{advance, engine, replicate, run_words, walked};
-use crate::random::Random;
 use crate::sys::counting::{heap_bytes, take_largest};
 
 const OK: &str = "+OK";

@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::random::Random;
+use crate::base::random::Random;
 
 type Model = BTreeMap<Vec<u8>, f64>;
 

@@ -1,11 +1,11 @@
 //! The size, the undo log and the payload of a stream as a whole.
 
 use super::{Group, Limits, Stream, StreamId, rdb};
+use crate::base::random::Random;
 use crate::engine::base::rdb::{Input, VERSION, Writer, close};
 use crate::engine::keyspace::digest_of;
 use crate::engine::types::data_type::DataType;
 use crate::engine::types::resume::Position;
-use crate::random::Random;
 
 /// Changes the groups or the producers of `stream` at random.
 fn change(stream: &mut Stream, random: &mut Random, time: u64) {

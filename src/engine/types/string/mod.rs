@@ -20,12 +20,12 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use self::compression::{Compressed, CompressedRef};
+use crate::base::shared_bytes::{SHARED_LEN_MIN, STORED_IN_PLACE_LEN_MIN, SharedBytes};
 use crate::engine::base::bytes::INLINE_MAX;
 use crate::engine::base::heap::allocated;
 use crate::engine::base::number::parse_integer;
 use crate::engine::base::reply::Reply;
 use crate::engine::types::containers::chunked_bytes::ChunkedBytes;
-use crate::shared_bytes::{SHARED_LEN_MIN, STORED_IN_PLACE_LEN_MIN, SharedBytes};
 use crate::sys::{copy_cold, to_cold_vec};
 
 const _: () = assert!(size_of::<StringValue>() == 24);

@@ -6,8 +6,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::{Borrowed, CHUNKED_LEN_MIN, Chunks, Digits, Repr, StringRef, StringValue};
+use crate::base::shared_bytes::SharedBytes;
 use crate::engine::base::reply::Reply;
-use crate::shared_bytes::SharedBytes;
 
 /// More than any number, rate limiter or valid HyperLogLog takes.
 const HEAD_BYTES: usize = 64 << 10;

@@ -4,10 +4,10 @@ use rkyv::util::AlignedVec;
 
 use super::super::attachments::PRE_REPLICATION_TIMEOUT_MS;
 use super::*;
-use crate::attachment::{Attachment, AttachmentId};
+use crate::base::attachment::{Attachment, AttachmentId};
+use crate::base::limits::ATTACHMENT_KEPT_MS;
 use crate::engine::command::batch::Batch;
 use crate::engine::command::lookup;
-use crate::limits::ATTACHMENT_KEPT_MS;
 use crate::numbers::Seq;
 
 /// More than a socket buffer holds.

@@ -1,9 +1,9 @@
 //! Tests of echo suppression. Member 9 forwards batches to member 1, the leader.
 
 use super::*;
+use crate::base::limits::FORWARDED_KEPT_MS;
 use crate::engine::command::batch::Batch;
 use crate::engine::command::lookup;
-use crate::limits::FORWARDED_KEPT_MS;
 use crate::net::peer::echoes::{Forwarded, Received};
 use crate::numbers::{Round, Seq};
 use crate::raft::types::{Entry, EntryBody};

@@ -1,7 +1,7 @@
 //! Tests of the keepalive link.
 
 use super::*;
-use crate::limits::BUSY_MS_MAX;
+use crate::base::limits::BUSY_MS_MAX;
 use crate::net::socket::PEER_USER_TIMEOUT;
 use crate::numbers::Term;
 

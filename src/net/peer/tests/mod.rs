@@ -5,7 +5,7 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use super::*;
-use crate::limits::{HELLO_BYTES_MAX, REFUSED_DIAL_MS_MAX};
+use crate::base::limits::{HELLO_BYTES_MAX, REFUSED_DIAL_MS_MAX};
 use crate::net::frame::{Hello, Purpose, RefusalKind, SnapshotBody, encode_message};
 use crate::net::ring::{Event, OwnedRing};
 use crate::numbers::{Index, Term};

@@ -1,8 +1,8 @@
 //! Tests of partial connectivity.
 
 use super::*;
+use crate::base::limits::{LINK_SILENCE_MS, PING_INTERVAL_MS};
 use crate::level::Level;
-use crate::limits::{LINK_SILENCE_MS, PING_INTERVAL_MS};
 use crate::net::peer::link::MtuCheck;
 use crate::net::ring::{Listener, OwnedRing};
 use crate::numbers::Seq;

@@ -1,7 +1,7 @@
 //! The snapshot link: what it carries, and when it opens and closes.
 
 use super::*;
-use crate::limits::SNAPSHOT_WINDOW_BYTES;
+use crate::base::limits::SNAPSHOT_WINDOW_BYTES;
 use rkyv::util::AlignedVec;
 
 const ONE: MemberId = MemberId(1);

@@ -1,7 +1,7 @@
 //! Usage reports on links.
 
 use super::*;
-use crate::limits::USAGE_QUEUE_BYTES_MAX;
+use crate::base::limits::USAGE_QUEUE_BYTES_MAX;
 
 fn is_usage(event: &LinkEvent) -> bool {
     matches!(event, LinkEvent::Usage(_))

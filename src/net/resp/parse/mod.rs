@@ -11,7 +11,7 @@ use std::sync::Arc;
 use rkyv::util::AlignedVec;
 use smallvec::SmallVec;
 
-use crate::attachment::Attachment;
+use crate::base::attachment::Attachment;
 
 use super::inline;
 

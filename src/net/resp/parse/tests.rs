@@ -177,7 +177,8 @@ fn a_large_argument_can_use_a_separate_buffer() {
     input.truncate(place.start);
     let mut buffer = AlignedVec::new();
     buffer.extend_from_slice(&long);
-    let argument = Attachment { id: crate::attachment::AttachmentId(1), buffer: buffer.into() };
+    let argument =
+        Attachment { id: crate::base::attachment::AttachmentId(1), buffer: buffer.into() };
     state.put_long(place.start, argument.clone());
     input.extend_from_slice(b"$2\r\nNX\r\n*1\r\n");
     // A request that cannot run yet is parsed again.

@@ -582,7 +582,7 @@ fn a_message_travels_with_the_reply_to_its_publisher() {
 #[test]
 fn entries_wait_for_a_net_role_that_falls_behind_with_its_messages() {
     let mut bench = with_subscribers();
-    let payload = vec![b'x'; crate::limits::PUBLISHED_BYTES_MAX / 4];
+    let payload = vec![b'x'; crate::base::limits::PUBLISHED_BYTES_MAX / 4];
     let lost = |bench: &Bench| {
         let messages: Vec<_> = bench.for_clients().collect();
         let is_lost = |message: &ToNet| match message {

@@ -1,8 +1,8 @@
 //! Up to 0.8, any certificate of `tls-cluster` replaced the password. A node that relies on that
 //! would be locked out once the others are upgraded.
 
+use crate::base::error_code::ErrorCode;
 use crate::client::{Client, Reply};
-use crate::error_code::ErrorCode;
 use crate::node::runtime::contact::Credentials;
 
 /// Whether the other node serves this one, but would not if the certificate did not count.

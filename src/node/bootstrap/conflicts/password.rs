@@ -1,8 +1,8 @@
 //! Conflicts with a cluster that requires no password.
 
+use crate::base::error_code::ErrorCode;
 use crate::client::{Client, Reply};
 use crate::engine::handlers::shard::exports_open_users;
-use crate::error_code::ErrorCode;
 use crate::node::runtime::contact::Unreachable;
 
 #[derive(Debug, thiserror::Error)]

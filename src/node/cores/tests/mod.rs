@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use self::cluster::{Cluster, Speeds};
 use self::load::{READ, Seen, WRITE, run, script};
-use crate::random::Random;
+use crate::base::random::Random;
 
 /// Requests would time out after 1.6 s, and a lag of 2 s would make a node stale.
 const SHORT_TIMEOUTS: [(&str, &str); 2] =

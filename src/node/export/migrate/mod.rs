@@ -8,7 +8,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::address;
+use crate::base::address;
 use crate::client::{Client, ClientError, Reply};
 use crate::engine::base::number::parse_integer;
 use crate::engine::export::rdb::for_valkey;

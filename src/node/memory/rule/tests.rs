@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 
 use super::timers::{SLOW_MS, STALL_MS, SURVEY_MS};
 use super::*;
+use crate::base::random::Random;
 use crate::numbers::Millis;
-use crate::random::Random;
 
 const MIB: usize = 1 << 20;
 const CLIENTS: usize = 2000;

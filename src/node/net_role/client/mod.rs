@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::base::shared_bytes::SharedBytes;
 use crate::config::{OutputLimit, OutputLimits};
 use crate::engine::command::batch::Caller;
 use crate::net::resp::{Authentication, ParseState};
@@ -23,7 +24,6 @@ use crate::net::ring::{Connection, Ring};
 use crate::node::memory::sockets::ReceiveBuffer;
 use crate::node::session::Session;
 use crate::numbers::{Millis, Ticket};
-use crate::shared_bytes::SharedBytes;
 
 use self::arrival::Redirected;
 use self::backlog::Backlog;

@@ -13,9 +13,9 @@
 //! Regardless of reply sizes, a client has at most [`COMMANDS_UNANSWERED_MAX`] commands in flight,
 //! so that long pipelines take turns. [`TimeSlice`] lowers that for slow commands.
 
+use crate::base::limits::{CLIENT_OUTPUT_SOFT_BYTES, COMMANDS_AHEAD_MAX, COMMANDS_UNANSWERED_MAX};
 use crate::engine::command::batch::Batch;
 use crate::engine::command::{Handler, SessionCommand};
-use crate::limits::{CLIENT_OUTPUT_SOFT_BYTES, COMMANDS_AHEAD_MAX, COMMANDS_UNANSWERED_MAX};
 use crate::net::ring::Connection;
 use crate::node::net_role::env::Env;
 use crate::node::runtime::client_pressure::Grant;

@@ -10,8 +10,8 @@
 
 use rapidhash::v3::rapidhash_v3;
 
+use crate::base::limits::CLIENT_SLICE_NANOS;
 use crate::engine::command::{CommandId, CommandSpec, Handler, SessionCommand};
-use crate::limits::CLIENT_SLICE_NANOS;
 use crate::node::runtime::mailbox::Pending;
 use crate::numbers::Ticket;
 

@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::limits::{SLOT_HOLD_MS_MAX, TICK_MS};
+use crate::base::limits::{SLOT_HOLD_MS_MAX, TICK_MS};
 use crate::net::ring::Connection;
 use crate::node::commands::Wait;
 use crate::node::host::clock::nanoseconds;

@@ -1,9 +1,9 @@
 //! MIGRATE, in three stages: the engine reads the keys, a thread sends them to the target, and a
 //! log entry deletes those that have not changed in the meantime.
 
+use crate::base::limits::MIGRATIONS_MAX;
 use crate::engine::base::reply::Reply;
 use crate::engine::command::batch::Sender;
-use crate::limits::MIGRATIONS_MAX;
 use crate::node::commands::Wait;
 use crate::node::export::migrate::{self, Migration, Stage};
 use crate::node::net_role::client::Client;

@@ -16,9 +16,9 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use crate::base::limits::MONITOR_LEASE_MS;
 use crate::engine::base::number::parse_integer;
 use crate::engine::command::{CommandSpec, Flags, Handler, resolve, spec};
-use crate::limits::MONITOR_LEASE_MS;
 use crate::net::ring::Connection;
 use crate::node::info::activity;
 use crate::node::net_role::client::waits::Hold;

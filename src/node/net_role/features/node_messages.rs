@@ -5,7 +5,7 @@
 //! them by loading a snapshot. Surveys then time out. For the rest, this role reports its
 //! subscriptions again, flushes the client-side caches concerned, and disconnects monitors.
 
-use crate::limits::{NODE_MESSAGE_BYTES_MAX, RESEND_INTERVAL_MS};
+use crate::base::limits::{NODE_MESSAGE_BYTES_MAX, RESEND_INTERVAL_MS};
 use crate::node::net_role::client::Clients;
 use crate::node::net_role::env::Env;
 use crate::node::net_role::pass::Pass;

@@ -13,10 +13,10 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::base::limits::DIRECTORY_NAME_BYTES_MAX;
 use crate::engine::base::reply::Protocol;
 use crate::engine::command::{CommandSpec, Handler, NodeCommand, spec};
 use crate::engine::state::pubsub::{Change, Question, Topic};
-use crate::limits::DIRECTORY_NAME_BYTES_MAX;
 use crate::net::ring::Ring;
 use crate::node::commands;
 use crate::node::net_role::client::waits::Reason;

@@ -1,6 +1,7 @@
 //! Clients that are [Redis replicas](crate::node::export) of this node. The apply role decides what
 //! to send them; this module writes it and reports their progress back.
 
+use crate::base::shared_bytes::SHARED_LEN_MIN;
 use crate::engine::export::rdb::backup::Mark;
 use crate::net::ring::{Connection, Ring};
 use crate::node::export::refusal;
@@ -11,7 +12,6 @@ use crate::node::net_role::pass::proposals::command_id;
 use crate::node::runtime::mailbox::{Source, ToApply};
 use crate::node::runtime::payloads::transfer::{FromReplica, Request, ToReplica};
 use crate::node::session::ReplyMode;
-use crate::shared_bytes::SHARED_LEN_MIN;
 
 /// Runs a dummy read, so that this node has applied all acknowledged writes before the snapshot
 /// starts.

@@ -9,10 +9,10 @@
 use std::collections::VecDeque;
 use std::time::Instant;
 
-use crate::client::RESERVE_REQUEST;
-use crate::limits::{
+use crate::base::limits::{
     RESERVE_CANDIDATE_MS, RESERVE_CANDIDATES_MAX, RESERVED_CLIENTS_MAX, RESERVED_IDLE_MS,
 };
+use crate::client::RESERVE_REQUEST;
 use crate::net::ring::{Connection, Ring};
 use crate::node::net_role::client::waits::Hold;
 use crate::node::net_role::client::{Client, Clients, Closing};

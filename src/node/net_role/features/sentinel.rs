@@ -2,9 +2,9 @@
 //! and are notified when it changes. Nothing they send reaches the log, the keyspace or the apply
 //! role's subscription table.
 
+use crate::base::glob::glob_match;
 use crate::engine::base::reply::Reply;
 use crate::engine::state::pubsub::{Message, Topic};
-use crate::glob::glob_match;
 use crate::net::ring::Ring;
 use crate::node::commands::{self, Outcome, SWITCH_CHANNEL, SentinelOutcome, switch_message};
 use crate::node::info::NodeView;

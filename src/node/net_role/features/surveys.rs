@@ -7,9 +7,9 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::base::limits::{NODE_MESSAGE_BYTES_MAX, SURVEY_LINES_BYTES_MAX, SURVEY_TIMEOUT_MS};
 use crate::engine::state::pause::Paused;
 use crate::level::Feature;
-use crate::limits::{NODE_MESSAGE_BYTES_MAX, SURVEY_LINES_BYTES_MAX, SURVEY_TIMEOUT_MS};
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands;
 use crate::node::net_role::client::Clients;

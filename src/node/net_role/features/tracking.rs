@@ -11,10 +11,10 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use smallvec::{SmallVec, smallvec};
 
+use crate::base::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::state::pubsub::Subscriber;
 use crate::engine::state::tracking::{Change, Invalidation};
-use crate::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::net::ring::{Connection, Ring};
 use crate::node::net_role::client::{Client, Clients};
 use crate::node::net_role::env::Env;

@@ -10,11 +10,11 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
 
+use crate::base::limits::SEED_USERS_MS;
 use crate::config::raw;
 use crate::engine::base::error::CommandError;
 use crate::engine::state::acl::{Acl, Seed};
 use crate::engine::state::script_log::ScriptDenial;
-use crate::limits::SEED_USERS_MS;
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands;
 use crate::node::info::NodeView;

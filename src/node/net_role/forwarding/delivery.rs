@@ -3,9 +3,9 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::base::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::state::tracking::Invalidation;
-use crate::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::net::ring::{Connection, Ring};
 use crate::node::net_role::client::waits::Hold;
 use crate::node::net_role::client::{Client, Clients, Closing};

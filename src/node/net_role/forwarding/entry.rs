@@ -4,6 +4,7 @@
 //! commands wait for the earlier replies, so a client's state never changes while it has requests
 //! that may have to be repeated.
 
+use crate::base::limits::BATCH_BYTES_MAX;
 use crate::engine::base::error::CommandError;
 use crate::engine::command::batch::Batch;
 use crate::engine::command::table::is_light;
@@ -12,7 +13,6 @@ use crate::engine::command::{
 };
 use crate::engine::state::sharding::Route;
 use crate::engine::state::sharding::routing::{cross_slot, route_in};
-use crate::limits::BATCH_BYTES_MAX;
 use crate::net::ring::Ring;
 use crate::node::net_role::client::Client;
 use crate::node::net_role::client::plain::PlainClient;

@@ -9,8 +9,8 @@
 
 use std::collections::VecDeque;
 
+use crate::base::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::engine::base::pools::Pool;
-use crate::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::net::ring::{Connection, Ring};
 use crate::node::memory::gauge;
 use crate::node::memory::rule::timers::STALL_MS;

@@ -4,7 +4,7 @@
 //! The size of a merged reply is a guess from the client's earlier ones, so a loan grows as the
 //! replies arrive. It ends when the client has read them.
 
-use crate::limits::CLIENT_OUTPUT_SOFT_BYTES;
+use crate::base::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::net::ring::Ring;
 use crate::node::memory::rule::{Ask, Decision, Demand, FREE_BYTES, Pace, Usage, decide};
 use crate::node::net_role::client::Client;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::attachment::ATTACHED_LEN_MIN;
+use crate::base::attachment::ATTACHED_LEN_MIN;
 use crate::engine::base::slot::Layout;
 use crate::engine::command::batch::{Arguments, Batch, Command};
 use crate::engine::command::spec;

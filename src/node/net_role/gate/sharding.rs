@@ -10,6 +10,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::base::error_code::ErrorCode;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::Reply;
 use crate::engine::base::slot::{Layout, key_slot};
@@ -17,7 +18,6 @@ use crate::engine::command::{CommandId, Handler, SessionCommand, resolve, spec};
 use crate::engine::state::sharding::routing::{
     self, Route, cross_slot, redirection, route, route_in,
 };
-use crate::error_code::ErrorCode;
 use crate::net::ring::Ring;
 use crate::node::net_role::client::arrival::{
     Access, Diversion, Foreign, Redirected, Traffic, is_incoming,

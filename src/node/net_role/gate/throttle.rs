@@ -10,8 +10,8 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::base::limits::{BATCH_WRITTEN_BYTES_MAX, TICK_MS};
 use crate::engine::command::{CommandSpec, Handler, SessionCommand};
-use crate::limits::{BATCH_WRITTEN_BYTES_MAX, TICK_MS};
 use crate::node::net_role::client::Client;
 use crate::node::net_role::env::Env;
 use crate::node::net_role::pass::Pass;

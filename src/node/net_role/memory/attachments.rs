@@ -1,4 +1,4 @@
-//! Large arguments, which become [attachments](crate::attachment).
+//! Large arguments, which become [attachments](crate::base::attachment).
 //!
 //! A large argument is received into a buffer of its own. Before a write with megabytes of them
 //! enters a pass, the raft role pre-replicates them to the other members, so that only its own
@@ -6,9 +6,10 @@
 
 use std::ops::Range;
 
-use crate::attachment::{ATTACHED_LEN_MIN, Attachment, AttachmentId};
+use crate::base::attachment::{ATTACHED_LEN_MIN, Attachment, AttachmentId};
+use crate::base::limits::{FRAME_BYTES_MAX, PRE_REPLICATION_BYTES_MIN};
+use crate::base::shared_bytes::STORED_IN_PLACE_LEN_MIN;
 use crate::engine::base::heap::allocated;
-use crate::limits::{FRAME_BYTES_MAX, PRE_REPLICATION_BYTES_MIN};
 use crate::node::net_role::client::Client;
 use crate::node::net_role::client::partial_argument::{CRLF_BYTES, PartialArgument};
 use crate::node::net_role::client::verdict::{Request, Verdict};
@@ -16,7 +17,6 @@ use crate::node::net_role::client::waits::Reason;
 use crate::node::net_role::env::Env;
 use crate::node::net_role::pass::Pass;
 use crate::node::runtime::mailbox::ToRaft;
-use crate::shared_bytes::STORED_IN_PLACE_LEN_MIN;
 
 /// What the entry of a single SET adds to its value, with a key of ordinary length.
 const ENTRY_OVERHEAD_BYTES: usize = 384;

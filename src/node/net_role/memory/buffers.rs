@@ -3,8 +3,8 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::base::limits::{CLIENT_OUTPUT_SOFT_BYTES, SWEEP_MS};
 use crate::config::OutputLimit;
-use crate::limits::{CLIENT_OUTPUT_SOFT_BYTES, SWEEP_MS};
 use crate::net::ring::Ring;
 use crate::node::net_role::client::waits::Hold;
 use crate::node::net_role::client::{Client, Clients, Closing};

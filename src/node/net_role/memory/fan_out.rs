@@ -6,6 +6,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::base::shared_bytes::SharedBytes;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::state::pubsub::{Message, Published};
 use crate::net::ring::{Connection, Ring};
@@ -14,7 +15,6 @@ use crate::node::memory::rule::{Decision, Demand, decide};
 use crate::node::net_role::features::pubsub;
 use crate::node::runtime::mailbox::{Queued, Replies, ToNet};
 use crate::node::session::Session;
-use crate::shared_bytes::SharedBytes;
 
 use super::pool::ClientMemory;
 

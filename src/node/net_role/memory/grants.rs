@@ -8,7 +8,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::limits::REPLY_UNCHECKED_BYTES;
+use crate::base::limits::REPLY_UNCHECKED_BYTES;
 use crate::net::ring::{Connection, Ring};
 use crate::node::memory::rule::timers::{SLOW_MS, STALL_MS};
 use crate::node::memory::rule::{Ask, Decision, Demand, FREE_BYTES, Pace, Source, Turn, decide};

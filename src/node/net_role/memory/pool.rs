@@ -12,9 +12,9 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::base::limits::BATCH_BYTES_MAX;
 use crate::engine::base::pools::Pool;
 use crate::engine::base::reply::Reply;
-use crate::limits::BATCH_BYTES_MAX;
 use crate::net::resp::Arguments;
 use crate::net::ring::{Connection, Ring};
 use crate::node::memory::rule::timers::{CHECK_MS, RELEASE_MS, SLOW_MS, STALL_MS, SURVEY_MS};

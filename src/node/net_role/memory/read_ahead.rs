@@ -13,7 +13,7 @@
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::limits::CLIENT_OUTPUT_SOFT_BYTES;
+use crate::base::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::net::ring::{Connection, Ring};
 use crate::node::memory::rule::timers::{CHECK_MS, STALL_MS, SURVEY_MS};
 use crate::node::net_role::client::waits::{Cause, Hold};

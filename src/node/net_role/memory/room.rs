@@ -13,10 +13,10 @@
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::base::limits::{BATCH_WRITTEN_BYTES_MAX, MEMORY_REPORT_MS};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::reservations::{Holder, Readiness, Reservation};
 use crate::engine::command::demand::Demand;
-use crate::limits::{BATCH_WRITTEN_BYTES_MAX, MEMORY_REPORT_MS};
 use crate::net::ring::Connection;
 use crate::node::memory::rule::timers::{EVICTION_MS, STALL_MS};
 use crate::node::memory::{Stage, gauge};

@@ -3,8 +3,8 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::base::limits::RING_BYTES;
 use crate::engine::base::pools::Pool;
-use crate::limits::RING_BYTES;
 use crate::net::ring::Ring;
 use crate::node::memory::rule::FREE_BYTES;
 use crate::node::memory::rule::timers::SLOW_MS;

@@ -19,20 +19,20 @@ pub(super) mod reply_buffer;
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::base::limits::{
+    BATCH_BYTES_MAX, BATCH_WRITTEN_BYTES_MAX, REPLIES_KEPT_BYTES, SPARE_PASSES_MAX,
+};
+use crate::base::shared_bytes::STORED_IN_PLACE_LEN_MIN;
 use crate::engine::base::reply::Protocol;
 use crate::engine::command::batch::{Batch, Called};
 use crate::engine::command::table::is_light;
 use crate::engine::command::{CommandId, Flags};
 use crate::engine::state::pubsub::Change;
-use crate::limits::{
-    BATCH_BYTES_MAX, BATCH_WRITTEN_BYTES_MAX, REPLIES_KEPT_BYTES, SPARE_PASSES_MAX,
-};
 use crate::net::ring::Connection;
 use crate::node::host::clock::nanoseconds;
 use crate::node::runtime::mailbox::{Pending, Source, Step, ToApply, ToRaft, Wants};
 use crate::numbers::Ticket;
 use crate::raft::types::Payload;
-use crate::shared_bytes::STORED_IN_PLACE_LEN_MIN;
 
 use super::client::verdict::Request;
 use super::client::{Client, pipeline};

@@ -6,13 +6,13 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
+use crate::base::limits::CLIENT_OUTPUT_SOFT_BYTES;
+use crate::base::shared_bytes::{SHARED_LEN_MIN, SharedBytes};
 use crate::engine::base::reply::Lent;
-use crate::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::net::ring::{Connection, Ring};
 use crate::node::net_role::client::{Client, redirects};
 use crate::node::net_role::env::Env;
 use crate::node::runtime::profiles::{PortKind, Profiles};
-use crate::shared_bytes::{SHARED_LEN_MIN, SharedBytes};
 use crate::sys;
 
 /// The replies of a pass, consumed one client at a time.

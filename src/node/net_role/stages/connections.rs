@@ -5,9 +5,9 @@ use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::base::limits::STOPPING_NO_LEADER_TIMEOUT;
 use crate::client::{PLAIN_RESERVE_REQUEST, RESERVE_REQUEST};
 use crate::engine::state::acl::User;
-use crate::limits::STOPPING_NO_LEADER_TIMEOUT;
 use crate::net::ring::{Connection, Ring};
 use crate::net::socket;
 use crate::node::commands::{self, Wait};

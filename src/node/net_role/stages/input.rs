@@ -10,8 +10,8 @@
 use std::mem::MaybeUninit;
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::base::limits::CLIENT_INPUT_KEPT_BYTES;
 use crate::engine::command::{Handler, NodeCommand, lookup, spec};
-use crate::limits::CLIENT_INPUT_KEPT_BYTES;
 use crate::net::ring::{AHEAD_BYTES_MAX, Connection, Ring};
 use crate::node::commands;
 use crate::node::net_role::NetRole;

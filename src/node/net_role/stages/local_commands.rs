@@ -67,7 +67,7 @@ impl NetRole {
             Outcome::Wait(wait) => self.suspend(client, wait),
             Outcome::ThroughLog(argv) => self.propose_instead(client, &argv),
             // SHUTDOWN raises the stop signal, so that there is only one shutdown path.
-            Outcome::Shutdown => match crate::signals::request_stop() {
+            Outcome::Shutdown => match crate::node::host::signals::request_stop() {
                 Ok(()) => client.suspend(Wait::Stop),
                 Err(error) => {
                     log::error!("SHUTDOWN failed: cannot raise the stop signal: {error}");

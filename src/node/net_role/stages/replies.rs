@@ -1,10 +1,11 @@
 //! Writes each client's replies in request order, and resumes the clients that waited for them.
 
+use crate::base::limits::REPLY_UNCHECKED_BYTES;
+use crate::base::shared_bytes::SharedBytes;
 use crate::engine::base::pools::Pool;
 use crate::engine::base::reply::Reply;
 use crate::engine::command::{Handler, SessionCommand, stat_slot};
 use crate::engine::state::blocked::{Served, WaitEnd};
-use crate::limits::REPLY_UNCHECKED_BYTES;
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands::{self, Wait};
 use crate::node::net_role::NetRole;
@@ -19,7 +20,6 @@ use crate::node::net_role::pass::reply_buffer::{self, ClientReplies, PassReplies
 use crate::node::runtime::mailbox::{Pending, Replies, Segment, Source, Undone};
 use crate::numbers::Ticket;
 use crate::raft::GiveUpReason;
-use crate::shared_bytes::SharedBytes;
 
 use super::aborted;
 

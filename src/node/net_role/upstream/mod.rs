@@ -10,10 +10,10 @@ pub(super) mod reader;
 pub(super) mod reads;
 pub(super) mod topology;
 
+use crate::base::error_code::ErrorCode;
 use crate::client::encode;
 use crate::engine::base::reply::Protocol;
 use crate::engine::state::sessions::receipts::History;
-use crate::error_code::ErrorCode;
 use crate::net::ring::{Connection, Ring};
 use crate::node::session::Session;
 use crate::numbers::Millis;

@@ -8,10 +8,10 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use crate::attachment::ATTACHED_LEN_MIN;
+use crate::base::attachment::ATTACHED_LEN_MIN;
+use crate::base::resp::Header;
+use crate::base::shared_bytes::SharedBytes;
 use crate::net::ring::{Connection, Ring};
-use crate::resp::Header;
-use crate::shared_bytes::SharedBytes;
 
 use super::reader::split_header;
 use super::topology::{ShardId, Topology};

@@ -2,10 +2,10 @@
 
 use memchr::memchr;
 
+use crate::base::limits::CLIENT_OUTPUT_SOFT_BYTES;
+use crate::base::resp::{self, Header};
 use crate::engine::base::number::parse_integer;
 use crate::engine::base::reply::Reply;
-use crate::limits::CLIENT_OUTPUT_SOFT_BYTES;
-use crate::resp::{self, Header};
 
 /// An empty buffer of more than this is freed.
 const KEPT_BYTES_MAX: usize = 2 << 10;

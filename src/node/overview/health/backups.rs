@@ -1,9 +1,9 @@
 //! The conditions of scheduled backups, periodic snapshots and the last restore.
 
 use super::{Condition, Health, Warning};
-use crate::address::host_and_port;
 use crate::backup::cold_start::Source;
 use crate::backup::cold_start::forecast::overdue_ms;
+use crate::base::address::host_and_port;
 use crate::node::overview::{Info, Member, Overview, age, part};
 
 /// Long enough for a schedule to be restarted.

@@ -1,7 +1,7 @@
 //! The conditions of a cluster as a whole.
 
 use super::{Condition, Warning, cold_start, percent_if_full, percent_if_near, recovery};
-use crate::address;
+use crate::base::address;
 use crate::node::overview::{Info, Member, Overview, part};
 
 pub(super) fn warnings(overview: &Overview) -> impl Iterator<Item = Warning> {

@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 
 use super::{Condition, Warning};
-use crate::address::host_and_port;
+use crate::base::address::host_and_port;
 use crate::node::overview::{Member, Overview};
 
 impl Overview {

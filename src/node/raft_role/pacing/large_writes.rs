@@ -5,8 +5,8 @@ use std::sync::{Arc, Weak};
 
 use rkyv::util::AlignedVec;
 
-use crate::attachment::{Attachment, AttachmentId};
-use crate::limits::TICK_MS;
+use crate::base::attachment::{Attachment, AttachmentId};
+use crate::base::limits::TICK_MS;
 use crate::node::runtime::mailbox::ClientHandle;
 use crate::numbers::Millis;
 use crate::raft::Allowance;

@@ -6,7 +6,7 @@
 //! - **Bandwidth.** While changes are being sent, new ones may take half of what the receiver
 //!   reads, so it catches up.
 
-use crate::limits::SNAPSHOT_PIECE_BYTES;
+use crate::base::limits::SNAPSHOT_PIECE_BYTES;
 use crate::node::runtime::transfers::Transfer;
 use crate::numbers::Millis;
 use crate::raft::Allowance;

@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use self::cluster_key::Distribution;
 use super::membership::Refusal;
+use crate::base::limits::{LEVEL_LOG_DELAY_MS, LEVEL_WAIT_MS};
 use crate::level::{self, LEVELS, Level, Obstacle, Party};
-use crate::limits::{LEVEL_LOG_DELAY_MS, LEVEL_WAIT_MS};
 use crate::net::peer::{Links, PeerReport};
 use crate::node::runtime::settings::Live;
 use crate::node::runtime::shared::{Shared, random_id};

@@ -24,7 +24,7 @@ pub struct Feed {
 #[derive(Default)]
 pub struct Backlog {
     /// The pieces in the queue. The apply role adds none while they exceed
-    /// [`crate::limits::MIGRATION_QUEUE_BYTES`].
+    /// [`crate::base::limits::MIGRATION_QUEUE_BYTES`].
     pub queued: AtomicUsize,
     /// The effects that are still in the engine.
     pub recorded: AtomicUsize,

@@ -1,9 +1,9 @@
 //! Payloads of the messages that move data to or from Redis: replicas, MIGRATE and imports.
 
+use crate::base::shared_bytes::SharedBytes;
 use crate::engine::command::batch::Batch;
 use crate::engine::export::rdb::FieldDeadlines;
 use crate::engine::export::rdb::backup::Mark;
-use crate::shared_bytes::SharedBytes;
 
 /// The `REPLCONF capa` value with which a Mayfly cluster asks for the TTLs of set members.
 pub const MEMBER_TTL_CAPABILITY: &str = "member-ttl";

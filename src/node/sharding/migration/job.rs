@@ -10,12 +10,12 @@ use futures_lite::future::zip;
 use super::scripts::Scripts;
 use super::units::Units;
 use super::{LEADER_CHANGED, Node, POLL_INTERVAL, STOPPING};
-use crate::engine::base::skew::Skew;
-use crate::engine::base::skew::TargetClock;
-use crate::limits::{
+use crate::base::limits::{
     MIGRATION_BUSY_MS, MIGRATION_CATCH_UP_MS, MIGRATION_FROZEN_MS, MIGRATION_SILENCE_MS,
     MIGRATION_WINDOW_BYTES,
 };
+use crate::engine::base::skew::Skew;
+use crate::engine::base::skew::TargetClock;
 use crate::node::runtime::shard_backlog::Cursor;
 use crate::node::sharding::clocks;
 use crate::node::sharding::link::{LinkError, ShardLink, Target};

@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering::{Acquire, SeqCst};
 use std::time::{Duration, Instant};
 
 use super::link::{ShardLink, Target};
-use crate::limits::MIGRATION_SILENCE_MS;
+use crate::base::limits::MIGRATION_SILENCE_MS;
 use crate::node::runtime::mailbox::{Mailbox, ToApply};
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::Shared;

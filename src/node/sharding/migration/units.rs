@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 
 use super::Node;
 use super::job::{ENDED, Result, at_target};
-use crate::client::Reply;
-use crate::engine::types::string::compression::LOAD_WAIT;
-use crate::limits::{
+use crate::base::limits::{
     MIGRATION_FROZEN_MS, MIGRATION_QUEUE_BYTES, MIGRATION_SILENCE_MS, MIGRATION_UNIT_BYTES,
     MIGRATION_WINDOW_BYTES,
 };
+use crate::client::Reply;
+use crate::engine::types::string::compression::LOAD_WAIT;
 use crate::node::runtime::mailbox::ToApply;
 use crate::node::runtime::payloads::migration::{Backlog, Feed, Item, Order};
 use crate::node::sharding::link::ShardLink;

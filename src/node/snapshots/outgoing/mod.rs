@@ -20,7 +20,7 @@
 
 use std::collections::VecDeque;
 
-use crate::limits::{
+use crate::base::limits::{
     SNAPSHOT_PAUSE_MS, SNAPSHOT_PAUSE_MS_MAX, SNAPSHOT_PIECE_BYTES, SNAPSHOT_STALL_MS,
     SNAPSHOT_WINDOW_BYTES,
 };

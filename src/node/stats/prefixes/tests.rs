@@ -1,10 +1,10 @@
 use super::*;
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol;
 use crate::engine::keyspace::key_sample::SAMPLE_LEN;
 use crate::engine::keyspace::top_keys::KeySearch;
 use crate::engine::testing::{advance, check, engine, run_line, run_words_in};
-use crate::random::Random;
 
 /// A name from a template, in which a letter after `%` stands for a random part.
 fn name(template: &str, random: &mut Random) -> Vec<u8> {

@@ -4,7 +4,7 @@ use mlua::Error;
 
 use super::bitmap::Bitmap;
 use super::*;
-use crate::random::Random;
+use crate::base::random::Random;
 
 #[test]
 fn a_bitmap_finds_the_first_hole_that_is_large_enough() {

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use mayfly::limits::SLOT_HOLD_MS_MAX;
+use mayfly::base::limits::SLOT_HOLD_MS_MAX;
 
 use super::fleet::{Fleet, PATIENCE};
 use super::locks;

@@ -2,6 +2,7 @@
 //! client could produce. Two engines that apply the same entries must agree, each reply must be one
 //! valid value in the client's protocol, and a snapshot must contain the whole state.
 
+use mayfly::base::random::Random;
 use mayfly::engine::Engine;
 use mayfly::engine::base::reply::{Protocol, Reply};
 use mayfly::engine::command::batch::{ArchivedBatch, Batch, Commands};
@@ -10,7 +11,6 @@ use mayfly::engine::command::{CommandId, command_count, lookup, spec};
 use mayfly::node::apply_role::StateMachine;
 use mayfly::numbers::{Index, MemberId, Seq, Term};
 use mayfly::raft::types::{Entry, EntryBody, Payload};
-use mayfly::random::Random;
 use mayfly::snapshot::{Reader, write};
 
 use super::input::{Input, aligned};

@@ -1,6 +1,6 @@
 //! Fuzzes peer input: frames, their effect on running members, and the link handshake.
 
-use mayfly::attachment::AttachmentId;
+use mayfly::base::attachment::AttachmentId;
 use mayfly::engine::command::batch::Batch;
 use mayfly::engine::command::{lookup, table};
 use mayfly::engine::keyspace::Keyspace;

@@ -1,11 +1,11 @@
 //! Fuzzes RESTORE, which accepts values in Redis's DUMP format from any client.
 
+use mayfly::base::random::Random;
 use mayfly::engine::Engine;
 use mayfly::engine::base::reply::{Protocol, Reply};
 use mayfly::engine::command::batch::Command;
 use mayfly::engine::command::lookup;
 use mayfly::level::Level;
-use mayfly::random::Random;
 
 use super::commands::assert_snapshot_holds;
 use super::input::Input;

@@ -5,7 +5,7 @@
 
 use std::sync::LazyLock;
 
-use mayfly::limits::SHARD_EPOCH_MAX;
+use mayfly::base::limits::SHARD_EPOCH_MAX;
 use mayfly::shard::{
     Details, Enrollment, Health, Incarnation, Node, Refusal, Request, Shard, SlotSet, View, apply,
     decode, encode,

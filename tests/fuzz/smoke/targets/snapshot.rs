@@ -1,12 +1,12 @@
 //! Fuzzes snapshot loading with arbitrary chunks, in any order and cut off anywhere.
 
+use mayfly::base::random::Random;
 use mayfly::engine::Engine;
 use mayfly::engine::base::reply::Reply;
 use mayfly::engine::command::batch::Command;
 use mayfly::engine::command::lookup;
 use mayfly::raft::types::{Configuration, Index, Member, MemberId, Seq, Term};
 use mayfly::raft::{SnapshotState, Watermark};
-use mayfly::random::Random;
 use mayfly::snapshot::{ReadProgress, Reader, read_consensus, write, write_consensus};
 
 use super::commands::assert_snapshot_holds;

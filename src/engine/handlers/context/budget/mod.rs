@@ -25,6 +25,10 @@ mod free;
 
 use super::database_limit;
 use super::rollback::Failure;
+use crate::base::limits::{
+    COMMAND_GROWTH_BYTES, HEADROOM_BYTES_MIN, REPLY_UNCHECKED_BYTES, REQUEST_HEADROOM_SHARE,
+    REQUEST_OVERSHOOT_BYTES_MIN, REQUEST_OVERSHOOT_SHARE, SHORT_REPLY_BYTES,
+};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::pools::Kind;
 use crate::engine::base::rdb::{Allowance, OVERSIZED_BYTES};
@@ -38,10 +42,6 @@ use crate::engine::keyspace::Place;
 use crate::engine::state::locks::Locks;
 use crate::engine::types::string::CHUNKED_LEN_MIN;
 use crate::engine::types::value::ValueRef;
-use crate::limits::{
-    COMMAND_GROWTH_BYTES, HEADROOM_BYTES_MIN, REPLY_UNCHECKED_BYTES, REQUEST_HEADROOM_SHARE,
-    REQUEST_OVERSHOOT_BYTES_MIN, REQUEST_OVERSHOOT_SHARE, SHORT_REPLY_BYTES,
-};
 
 /// Bytes that the running command may allocate.
 #[derive(Clone, Copy, Debug)]

@@ -1,6 +1,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use super::MemoryHooks;
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::batch::Batch;
@@ -10,7 +11,6 @@ use crate::engine::run::Quota;
 use crate::engine::testing::{
     START_MS, advance, check, engine, exec, flat, relocating_hooks, run_line, words,
 };
-use crate::random::Random;
 use crate::sys::counting::{heap_bytes, take_transient};
 
 fn node(hooks: MemoryHooks) -> Engine {

@@ -1,5 +1,6 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::Protocol::Resp2;
@@ -9,7 +10,6 @@ use crate::engine::command::lookup;
 use crate::engine::keyspace::Part;
 use crate::engine::testing::{START_MS, advance, check, check_all, engine, exec, run_words};
 use crate::engine::types::value::Value;
-use crate::random::Random;
 
 /// Panics on the engine of [`with_empty_list`], since no list is ever empty.
 const PANICS: &str = "LMOVE empty other LEFT LEFT";

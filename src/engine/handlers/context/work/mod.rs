@@ -9,12 +9,12 @@
 //! script charges that work to its own limit (`script::call`). A transaction adds up the work of
 //! its commands and rejects those that would exceed the limit.
 
+use crate::base::limits::REQUEST_STEPS_MAX;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::settings::SettingKey;
 use crate::engine::base::work::{Matcher, Scope, TOO_MUCH_WORK};
 use crate::engine::command::Cost;
 use crate::engine::handlers::Context;
-use crate::limits::REQUEST_STEPS_MAX;
 
 impl Context<'_> {
     /// The steps that the running command may take. In a script this is the full limit, because the

@@ -1,11 +1,11 @@
 //! The work limits of scripts, commands and transactions.
 
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::batch::{Batch, Command};
 use crate::engine::command::lookup;
 use crate::engine::testing::{START_MS, check, engine, run_line, run_words, words};
-use crate::random::Random;
 
 const STOPPED: &str = "-ERR Script was stopped: it has run for too many instructions";
 const REFUSED: &str = "-ERR request exceeds the work limit";

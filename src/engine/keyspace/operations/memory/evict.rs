@@ -1,10 +1,10 @@
 //! Removes evicted keys: those that the leader chose, and as a last resort, arbitrary ones.
 
+use crate::base::random::Random;
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::settings::Policy;
 use crate::engine::keyspace::{Keyspace, Position};
-use crate::random::Random;
 
 /// Keys that one call of [`Keyspace::force_evictions`] removes at most, which bounds the events
 /// that are buffered. Finding the first one takes about as long as removing that many.

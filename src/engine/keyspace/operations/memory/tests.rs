@@ -1,11 +1,11 @@
 use proptest::prelude::*;
 
+use crate::base::limits::EVICT_AHEAD_SHARE;
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol;
 use crate::engine::keyspace::{Victim, Victims};
 use crate::engine::testing::{advance, check, check_all, engine, run_line, run_words_in};
-use crate::limits::EVICT_AHEAD_SHARE;
-use crate::random::Random;
 
 const OOM: &str = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
 

@@ -1,6 +1,7 @@
 //! FCALL, FCALL_RO and FUNCTION.
 
 use super::{RUN_LOGGED, RUN_RO};
+use crate::base::glob::{self, glob_match_nocase};
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::command::Cost::{Metered, Product};
@@ -12,7 +13,6 @@ use crate::engine::handlers::Context;
 use crate::engine::handlers::cost::sum;
 use crate::engine::script::{self, FLAG_NAMES, Library, RestorePolicy};
 use crate::engine::state::scripts::portable::for_redis;
-use crate::glob::{self, glob_match_nocase};
 
 type Result = std::result::Result<(), CommandError>;
 

@@ -12,11 +12,11 @@ mod server_info;
 mod states;
 mod users;
 
+use crate::base::limits::SCRIPTS_OF_EVAL_MAX;
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol;
 use crate::engine::script::Limits;
 use crate::engine::testing::{self, check, check_all, run_words};
-use crate::limits::SCRIPTS_OF_EVAL_MAX;
 
 const START_MS: u64 = crate::engine::testing::START_MS;
 

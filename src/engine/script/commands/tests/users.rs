@@ -1,12 +1,12 @@
 //! Tests of scripts run by restricted users.
 
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::Reply;
 use crate::engine::command::batch::{ArchivedBatch, Batch, Command, Sender};
 use crate::engine::command::lookup;
 use crate::engine::script::Limits;
 use crate::engine::testing::{START_MS, check, engine};
-use crate::random::Random;
 
 const RULES: &str = "on nopass +eval +eval_ro +get +sort +lpush ~k* &ch +publish +echo";
 const DENIED: &str = "ERR ACL failure in script: User u has no permissions to run the";

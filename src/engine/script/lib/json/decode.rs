@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::super::call::{Call, Error, Result, Table, Text, Value, fail};
 use super::super::meter::{Meter, SETUP_WORK};
 use super::{Settings, array_metatable};
-use crate::limits::SCRIPT_NESTING_MAX;
+use crate::base::limits::SCRIPT_NESTING_MAX;
 use crate::sys::lua::frame::{Builder, Draft};
 
 /// Rounding a number with more digits than this may need arbitrary precision.

@@ -8,7 +8,7 @@ use super::super::convert;
 use super::super::keys::{Key, Ranked, keys};
 use super::super::meter::{self, Meter};
 use super::{REFUSED, Settings, WRITTEN_AS_NULL, array_metatable};
-use crate::limits::SCRIPT_NESTING_MAX;
+use crate::base::limits::SCRIPT_NESTING_MAX;
 
 /// The work of checking that one key is an array index, and of escaping one byte.
 const INDEX_WORK: usize = 2;

@@ -1,12 +1,12 @@
 //! Tests of the `db=`, `alldbs` and `resetdbs` rules.
 
 use super::{denial, set};
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::batch::{Command, Sender};
 use crate::engine::command::lookup;
 use crate::engine::testing::{START_MS, check, check_all, engine, run_line};
-use crate::random::Random;
 
 const OK: &str = "+OK\r\n";
 

@@ -1,11 +1,11 @@
 //! Tests of the events that commands raise, their order, and the parsing of event classes.
 
 use super::*;
+use crate::base::limits::PUBLISHED_BYTES_MAX;
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol;
 use crate::engine::state::pubsub::{Change, Subscriber, Topic};
 use crate::engine::testing::{self, advance, engine, run_line, run_words_in};
-use crate::limits::PUBLISHED_BYTES_MAX;
 
 /// Commands, each with the events that Redis 8.8 raises for it with `AKEnm`. A `#` resets the
 /// state.

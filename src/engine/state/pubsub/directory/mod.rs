@@ -14,10 +14,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use smallvec::SmallVec;
 
 use super::{Question, Topic};
+use crate::base::glob;
+use crate::base::limits::{DIRECTORY_BYTES_DEFAULT, DIRECTORY_BYTES_MAX, DIRECTORY_SHARE};
 use crate::engine::base::reply::Reply;
 use crate::engine::keyspace::digest_of;
-use crate::glob;
-use crate::limits::{DIRECTORY_BYTES_DEFAULT, DIRECTORY_BYTES_MAX, DIRECTORY_SHARE};
 use crate::numbers::{MemberId, Stream};
 
 /// The memory that a row takes in addition to its name.

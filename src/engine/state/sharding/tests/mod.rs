@@ -10,6 +10,7 @@ mod import;
 mod routing;
 pub(crate) mod transfer;
 
+use crate::base::random::Random;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::batch::{Batch, Caller};
 use crate::engine::command::lookup;
@@ -17,7 +18,6 @@ use crate::engine::state::blocked::WaitEnd;
 use crate::engine::testing::{advance, engine, run_words, words};
 use crate::engine::{Engine, Ran};
 use crate::numbers::MemberId;
-use crate::random::Random;
 use crate::shard::{self, Details, Enrollment, Health, Incarnation, Node, Request, Shard, SlotSet};
 
 /// The slot of the key `b`, and the redirections to both shards.

@@ -271,7 +271,7 @@ fn bitop_combines_strings_that_end_in_different_pages() {
     use crate::engine::testing::run_words;
     use crate::engine::types::string::StringValue;
 
-    let (mut engine, mut random) = (engine(), crate::random::Random::new(1));
+    let (mut engine, mut random) = (engine(), crate::base::random::Random::new(1));
     let sources = [(b"a", 200_000), (b"b", (1 << 20) + 9), (b"c", 1 << 16)].map(|(key, len)| {
         let mut bytes = Vec::from_iter((0..len).map(|_| random.next() as u8));
         run_words(&mut engine, Resp2, &[b"SETRANGE", key, b"0", &bytes]);

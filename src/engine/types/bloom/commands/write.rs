@@ -2,6 +2,7 @@
 
 use super::options::{Insertion, Parameters};
 use super::{NOT_FOUND, Result, peek};
+use crate::base::limits::REQUEST_STEPS_MAX;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::parse_integer;
@@ -17,7 +18,6 @@ use crate::engine::types::bloom::layer::Layer;
 use crate::engine::types::bloom::{
     BYTES_MAX, Bits, Bloom, Filter, Full, Outlook, PAYLOAD_BYTES_MAX, Scaling,
 };
-use crate::limits::REQUEST_STEPS_MAX;
 
 const BAD_DATA: CommandError = CommandError::text("ERR received bad data");
 

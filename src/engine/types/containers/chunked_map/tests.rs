@@ -1,7 +1,7 @@
 use super::*;
+use crate::base::random::Random;
 use crate::engine::keyspace::digest_of;
 use crate::engine::types::containers::chunk::Retained;
-use crate::random::Random;
 
 fn assert_same(map: &ChunkedMap<usize, usize>, model: &BTreeMap<usize, usize>, from: usize) {
     assert!(map.iter().eq(model) && map.iter().rev().eq(model.iter().rev()));

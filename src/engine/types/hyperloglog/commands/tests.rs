@@ -88,7 +88,7 @@ const BITS: &str = ":3337\r\n";
 fn a_cached_estimate_never_outlives_its_value() {
     use crate::engine::testing::flat;
 
-    let (mut engine, mut random) = (engine(), crate::random::Random::new(1));
+    let (mut engine, mut random) = (engine(), crate::base::random::Random::new(1));
     for step in 0..300 {
         let add = format!("PFADD k {}", step / 2);
         let others = ["DEL k", "COPY k j REPLACE", "RENAME j k", "PFMERGE k j", "SWAPDB 0 1"];

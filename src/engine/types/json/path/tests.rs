@@ -3,13 +3,13 @@ use serde_json_path::JsonPath;
 
 use super::Path;
 use super::regex::{Patterns, Usage};
+use crate::base::random::Random;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::work::TOO_MUCH_WORK;
 use crate::engine::types::json::dialect::Dialect;
 use crate::engine::types::json::meter::Meter;
 use crate::engine::types::json::parse::parse;
 use crate::engine::types::json::print::printed;
-use crate::random::Random;
 
 /// Each line has a rule and its alternatives, separated by `;`. They refer to rules as `«rule»`.
 ///

@@ -7,6 +7,7 @@ mod member_expiry;
 use std::collections::BTreeSet;
 
 use self::cardinality::{sdiffcard, sintercard, sunioncard};
+use crate::base::random::Random;
 use crate::engine::base::deadline::StoredDeadline;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
@@ -29,7 +30,6 @@ use crate::engine::types::hash::commands::field_expiry::Family as _;
 use crate::engine::types::set::{Builder, Member, Set, View};
 use crate::engine::types::value::Value;
 use crate::engine::types::value::ValueRef;
-use crate::random::Random;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 

@@ -11,6 +11,7 @@ use indexmap::{IndexMap, IndexSet};
 use smallvec::SmallVec;
 
 use super::range::{Scores, collect, store, write_members};
+use crate::base::hashing::SecretState;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::{integer, parse_float, parse_integer};
 use crate::engine::base::work::{Work, steps_of_bytes};
@@ -21,7 +22,6 @@ use crate::engine::keyspace::Keyspace;
 use crate::engine::types::set::{Member, View};
 use crate::engine::types::sorted_set::SortedSet;
 use crate::engine::types::value::ValueRef;
-use crate::hashing::SecretState;
 use crate::numbers::Millis;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

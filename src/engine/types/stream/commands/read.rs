@@ -5,6 +5,7 @@ use super::{
     Result, claim, drain, millis_since, no_group, notify_group, parse_id, write_entries,
     write_entry, write_id, write_parts,
 };
+use crate::base::limits::COMMAND_GROWTH_BYTES;
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
@@ -17,7 +18,6 @@ use crate::engine::state::blocked::{UNTIL, end_of_wait};
 use crate::engine::types::stream::PENDING_BYTES;
 use crate::engine::types::stream::{Delivery, Entry, Group, Name, Stream, StreamId, StreamLog};
 use crate::engine::types::value::Readable;
-use crate::limits::COMMAND_GROWTH_BYTES;
 use crate::numbers::Millis;
 
 /// The arguments of both commands.

@@ -74,7 +74,7 @@ fn oldest_after(last: Option<Key>, count: usize, pending: &Pending) -> Vec<Key> 
 #[test]
 fn a_small_index_gives_the_order_of_all_entries() {
     let (mut group, mut random) =
-        (super::Group::new(StreamId::MIN, None), crate::random::Random::new(1));
+        (super::Group::new(StreamId::MIN, None), crate::base::random::Random::new(1));
     let consumer = group.add_consumer(b"worker", 1, None).unwrap();
     for step in 1..=6000 {
         let id = StreamId { ms: random.below(2000) as u64, ..StreamId::MIN };

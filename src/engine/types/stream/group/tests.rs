@@ -1,7 +1,7 @@
 //! Checks that both lists of pending entries agree after each random operation.
 
 use super::*;
-use crate::random::Random;
+use crate::base::random::Random;
 
 const NAMES: [&[u8]; 3] = [b"a", b"b", b"a name that is longer than twenty-two bytes"];
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::random::Random;
+use crate::base::random::Random;
 
 type Fields = Vec<Vec<u8>>;
 type Model = BTreeMap<StreamId, Fields>;

@@ -1,11 +1,11 @@
 //! Tests of the stored form, and helpers for the tests of everything that holds it.
 
 use super::*;
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol::Resp2;
 use crate::engine::testing::run_words;
 use crate::engine::types::value::ValueRef;
-use crate::random::Random;
 use crate::sys::counting::take_largest;
 
 /// About 300 bytes of JSON, which shrink well only with a dictionary.

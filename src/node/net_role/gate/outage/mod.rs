@@ -9,9 +9,9 @@
 #[cfg(test)]
 mod tests;
 
+use crate::base::error_code::ErrorCode;
 use crate::engine::base::error::CommandError;
 use crate::engine::command::{CommandSpec, Handler, NodeCommand, SessionCommand};
-use crate::error_code::ErrorCode;
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands::is_replicated;
 use crate::node::net_role::client::verdict::{Halt, Refusal, Request, Verdict};

@@ -1,9 +1,9 @@
 //! The types whose later parts are continuations.
 
 use super::*;
+use crate::base::random::Random;
 use crate::engine::base::rdb::{FOOTER_BYTES, Writer};
 use crate::engine::testing::{START_MS, flat, replicate};
-use crate::random::Random;
 
 /// A large string, filter, document and stream, each as the key `k`.
 fn sources() -> [Engine; 4] {

@@ -1,3 +1,4 @@
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol;
 use crate::engine::base::settings::Policy;
@@ -5,7 +6,6 @@ use crate::engine::handlers::context::budget::headroom;
 use crate::engine::keyspace::{Victim, Victims};
 use crate::engine::testing::{check, engine, exec, run_words_in, words};
 use crate::numbers::MemberId;
-use crate::random::Random;
 
 const FULL: &str = "OOM command not allowed when used memory of database 0 >";
 

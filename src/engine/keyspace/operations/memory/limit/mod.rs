@@ -15,15 +15,15 @@
 //! A cache rejects writes only if it has no key left that it may evict, if its protected databases
 //! alone exceed the bound, or if eviction has failed to keep a voter within its memory limit.
 
+use crate::base::limits::{
+    EVICT_AHEAD_BYTES_MAX, EVICT_AHEAD_SHARE, EVICTION_SLACK_BYTES, EVICTION_SLACK_SHARE,
+};
 use crate::engine::base::ceiling::Ceiling;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::pools::{Kind, Pools};
 use crate::engine::base::reservations::Reservations;
 use crate::engine::base::settings::{DatabaseRules, Policy};
 use crate::engine::keyspace::Keyspace;
-use crate::limits::{
-    EVICT_AHEAD_BYTES_MAX, EVICT_AHEAD_SHARE, EVICTION_SLACK_BYTES, EVICTION_SLACK_SHARE,
-};
 
 /// A size that is not limited.
 const UNLIMITED: usize = usize::MAX;

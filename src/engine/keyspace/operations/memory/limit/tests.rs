@@ -1,3 +1,5 @@
+use crate::base::limits::FORCED_EVICTION_BYTES;
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::ReplyBound;
 use crate::engine::base::settings::Policy;
@@ -5,9 +7,7 @@ use crate::engine::command::batch::Batch;
 use crate::engine::command::lookup;
 use crate::engine::keyspace::{Victim, Victims};
 use crate::engine::testing::{advance, check, engine, exec, run_batch, words};
-use crate::limits::FORCED_EVICTION_BYTES;
 use crate::numbers::MemberId;
-use crate::random::Random;
 
 const OK: &str = "+OK\r\n";
 

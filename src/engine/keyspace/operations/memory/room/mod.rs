@@ -4,10 +4,10 @@
 //! reservation never makes a write fail, and never forces an eviction.
 
 use super::limit::Limit;
+use crate::base::limits::REQUEST_HEADROOM_SHARE;
 use crate::engine::base::pools::{Pool, Pools};
 use crate::engine::base::reservations::{Readiness, Reservations};
 use crate::engine::keyspace::Keyspace;
-use crate::limits::REQUEST_HEADROOM_SHARE;
 
 /// A cache keeps this share of its bound whatever is reserved, as a divisor.
 const KEPT_SHARE: usize = 8;

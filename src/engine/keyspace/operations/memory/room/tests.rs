@@ -1,4 +1,5 @@
 use super::*;
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::ReplyBound;
 use crate::engine::command::batch::Batch;
@@ -7,7 +8,6 @@ use crate::engine::command::lookup;
 use crate::engine::keyspace::Victims;
 use crate::engine::testing::{advance, apply, check, engine, run_batch, send, transaction, words};
 use crate::numbers::MemberId;
-use crate::random::Random;
 
 /// Its bound is 38.4 MiB.
 fn full_cache(policy: &str) -> Engine {

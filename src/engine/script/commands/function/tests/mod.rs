@@ -1,10 +1,10 @@
 mod replies;
 
+use crate::base::limits::LIBRARIES_MAX;
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol;
 use crate::engine::script::Limits;
 use crate::engine::testing::{self, check, check_all, run_line, run_words};
-use crate::limits::LIBRARIES_MAX;
 
 /// An engine with low limits for functions.
 fn engine() -> Engine {

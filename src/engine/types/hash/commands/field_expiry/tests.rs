@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol;
 use crate::engine::testing::{
     START_MS, advance, check, check_all, check3, engine, run_line, run_words,
 };
-use crate::random::Random;
 
 const WRONG_TYPE: &str = "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n";
 const NOT_INTEGER: &str = "-ERR value is not an integer or out of range\r\n";

@@ -1,12 +1,12 @@
 //! Edits of many values, compared with making them one by one and with RedisJSON's rules.
 
 use super::{OK, TOO_DEEP, array, call, nested, refuses, repeat, run_as, small};
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol::Resp2;
 use crate::engine::testing::{engine, run_words, take_effects};
 use crate::engine::types::json::dialect::Dialect::{self, SingleEdits, Standard};
 use crate::engine::types::json::path::tests::generate;
-use crate::random::Random;
 use crate::sys::counting::heap_bytes;
 
 /// Commands with the arguments that follow the path.

@@ -1,6 +1,7 @@
 mod bulk;
 mod dialects;
 
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol::{self, Resp2, Resp3};
 use crate::engine::base::reply::Reply;
@@ -10,7 +11,6 @@ use crate::engine::testing::{START_MS, check, engine, exec, replicate, run_words
 use crate::engine::types::json::dialect::Dialect;
 use crate::engine::types::modules::Module;
 use crate::numbers::MemberId;
-use crate::random::Random;
 use crate::sys::counting::take_largest;
 
 const OK: &str = "+OK";

@@ -5,10 +5,10 @@ mod replies;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol;
 use crate::engine::testing::{check, check_all, check3, engine, flat, run_line};
-use crate::random::Random;
 
 /// Aggregates the weighted scores of one member.
 type Join = fn(Vec<i64>) -> i64;

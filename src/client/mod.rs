@@ -1,12 +1,14 @@
 //! A small blocking RESP client for occasional requests to a node. It is not built for throughput.
 
+pub(crate) mod url;
+
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use crate::resp::{self, Header};
+use crate::base::resp::{self, Header};
+pub use crate::client::url::{Url, UrlError};
 use crate::tls::{Dialler, Mismatch, Stream, is_alert};
-pub use crate::url::{Url, UrlError};
 
 /// The longest line and the longest bulk string that are accepted.
 const REPLY_BYTES_MAX: usize = 16 << 20;

@@ -601,7 +601,7 @@ pub const SCRIPT_COMPILE_WORK_MAX: u64 = 500_000_000;
 pub const REQUEST_STEPS_MAX: u64 = 200_000_000;
 
 /// Maximum comparisons per byte of a channel name that a PSUBSCRIBE or PUBSUB pattern may need
-/// ([`crate::glob::passes`]). Subscriptions are node-local, so the replicated work limit does not
+/// ([`crate::base::glob::passes`]). Subscriptions are node-local, so the replicated work limit does not
 /// cover them.
 pub const CHANNEL_PATTERN_PASSES_MAX: usize = 1024;
 

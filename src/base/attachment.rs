@@ -12,14 +12,14 @@
 //!    meantime.
 //! 3. The entry itself stays small. A member that lacks an attachment receives it just before the
 //!    entry.
-//! 4. SET keeps the buffer as the value, and replies send from it ([`crate::shared_bytes`]).
+//! 4. SET keeps the buffer as the value, and replies send from it ([`crate::base::shared_bytes`]).
 
 use std::fmt;
 use std::sync::Arc;
 
 use rkyv::util::AlignedVec;
 
-use crate::shared_bytes::SharedBytes;
+use crate::base::shared_bytes::SharedBytes;
 
 /// Arguments of at least this length become attachments.
 pub const ATTACHED_LEN_MIN: usize = 256 << 10;

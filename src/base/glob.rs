@@ -269,7 +269,7 @@ mod tests {
 
     #[test]
     fn random_patterns_match_as_with_backtracking() {
-        let mut random = crate::random::Random::new(1);
+        let mut random = crate::base::random::Random::new(1);
         let mut draw = |bytes: &[u8]| -> Vec<u8> {
             (0..=random.below(8)).map(|_| bytes[random.below(bytes.len())]).collect()
         };
@@ -285,7 +285,7 @@ mod tests {
         for inner in ["app:*", "app:", "app:1", "app:user:*", "app:[ab]?"] {
             assert!(covers(b"app:*", inner.as_bytes()), "{inner}");
         }
-        let mut random = crate::random::Random::new(1);
+        let mut random = crate::base::random::Random::new(1);
         let mut draw = |bytes: &[u8]| -> Vec<u8> {
             (0..random.below(4)).map(|_| bytes[random.below(bytes.len())]).collect()
         };

@@ -9,7 +9,7 @@
 //! | Below 33 KiB | batch, archive, keyspace | keyspace |
 //! | 33 to 256 KiB | batch, archive | none |
 //! | The same, if it cannot be shared | batch, archive, keyspace | keyspace |
-//! | From 256 KiB, and round sizes ([attachments](crate::attachment)) | none | attachment |
+//! | From 256 KiB, and round sizes ([attachments](crate::base::attachment)) | none | attachment |
 //!
 //! Requests are parsed where the kernel has put them, and payloads are sent from the log. A long
 //! argument, and a frame of 32 KiB or more, is received directly into its buffer (`net::ring`), so

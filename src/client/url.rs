@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::address::has_password_parameter;
+use crate::base::address::has_password_parameter;
 
 /// A URL without a port means this one to every Redis client.
 const DEFAULT_PORT: u16 = 6379;

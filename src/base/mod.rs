@@ -1,0 +1,11 @@
+//! Small building blocks that know nothing of commands, consensus or nodes.
+
+pub(crate) mod address;
+pub mod attachment;
+pub(crate) mod error_code;
+pub mod glob;
+pub(crate) mod hashing;
+pub mod limits;
+pub mod random;
+pub mod resp;
+pub mod shared_bytes;
