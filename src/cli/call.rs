@@ -15,7 +15,7 @@ use crate::base::error_code::ErrorCode;
 use crate::client::{Client, Reply};
 use crate::engine::command::{Flags, lookup, spec};
 use crate::node::overview::Info;
-use crate::node::runtime::contact::Unreachable;
+use crate::node::shared::contact::Unreachable;
 use crate::tls::Mismatch;
 
 /// The minimum timeout for a reply. A command may have to wait for an election.

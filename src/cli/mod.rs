@@ -35,7 +35,7 @@ use self::job::Job;
 use self::target::Target;
 use crate::config::{self, NodeConfig};
 use crate::logging;
-use crate::node::lifecycle::dry_run;
+use crate::node::cluster::lifecycle::dry_run;
 use crate::tls::authority;
 
 /// A parsed command line.

@@ -8,9 +8,9 @@ use super::arguments::Invalid;
 use super::fail;
 use crate::config::{NodeConfig, options};
 use crate::logging;
+use crate::node::cluster::lifecycle::final_backup::Stop;
+use crate::node::cluster::lifecycle::preflight::{self, PreflightError};
 use crate::node::host::signals::Signals;
-use crate::node::lifecycle::final_backup::Stop;
-use crate::node::lifecycle::preflight::{self, PreflightError};
 use crate::node::{self, NodeError};
 
 /// EX_UNAVAILABLE of sysexits.h: the limit of `--join-attempts` was reached.

@@ -103,7 +103,7 @@ pub(super) static HOUSEKEEPING: &[D] = &[
     count("auto-aof-rewrite-percentage", "100", 0, INT_MAX),
     D::without_effect("auto-aof-rewrite-min-size", "64mb", bytes(0), DOC),
     // Members replicate through the Raft log. A Redis or Valkey server can replicate from a node
-    // (`node::export`), but these settings do not affect that.
+    // (`node::redis::export`), but these settings do not affect that.
     yes_no("repl-diskless-sync", "yes"),
     duration("repl-diskless-sync-delay", "5", seconds(0)),
     count("repl-diskless-sync-max-replicas", "0", 0, INT_MAX),

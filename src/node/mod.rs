@@ -11,45 +11,35 @@
 //!   mailboxes, and publish their status in shared atomics.
 //! - [`cores`]: the threads and event loops that run the roles.
 
-pub mod apply_role;
-pub mod bootstrap;
+pub mod cluster;
 pub mod commands;
-pub mod cores;
-pub mod export;
 pub mod host;
-mod http;
-pub mod import;
-pub mod info;
-pub mod lifecycle;
 pub mod memory;
-pub mod net_role;
 pub mod overview;
-pub mod raft_role;
-pub mod recovery;
-pub mod runtime;
-pub mod session;
+pub mod redis;
+pub mod report;
+pub mod roles;
 pub mod sharding;
-pub mod snapshots;
-pub mod stats;
-mod tasks;
+pub mod shared;
 
-pub use self::lifecycle::error::NodeError;
-pub use self::runtime::panics::abort_on_panic;
+pub use self::cluster::lifecycle::error::NodeError;
+pub use self::host::panics::abort_on_panic;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use self::cores::{Cores, Plan};
+use self::cluster::lifecycle::final_backup::Stop;
+use self::cluster::lifecycle::peer_list::PeerListWatch;
+use self::cluster::lifecycle::preflight::{Prepared, through_epoll};
+use self::cluster::lifecycle::restart::{restart, restart_and_join};
+use self::cluster::lifecycle::{load_watch, shutdown, systemd, tls_reload};
 use self::host::placement::Layout;
-use self::lifecycle::final_backup::Stop;
-use self::lifecycle::peer_list::PeerListWatch;
-use self::lifecycle::preflight::{Prepared, through_epoll};
-use self::lifecycle::restart::{restart, restart_and_join};
-use self::lifecycle::{load_watch, shutdown, systemd, tls_reload};
-use self::net_role::Mailboxes;
-use self::runtime::settings::Live;
-use self::runtime::shared::Ending;
-use self::runtime::{keepalive, sentinels};
+use self::roles::cores::{Cores, Plan};
+use self::roles::net::Mailboxes;
+use self::shared::Ending;
+use self::shared::clients::sentinels;
+use self::shared::contact::keepalive;
+use self::shared::settings::Live;
 use crate::config::NodeConfig;
 use crate::engine::base::pools::Pool;
 use crate::net::ring::{Interface, Io};
@@ -77,7 +67,7 @@ pub(crate) fn serve(prepared: Prepared, signals: &Signals) -> Result<Stop, NodeE
     };
     let Plan { shared, settings, clock, .. } = plan;
     if shared.bus.options.is_some() {
-        tasks::use_task_queues(shared.interface);
+        host::tasks::use_task_queues(shared.interface);
     }
     memory::limit_watch::begin(Arc::clone(&shared.ledger)).map_err(NodeError::Thread)?;
     memory::free_on_demand(&shared.flushed);
@@ -100,13 +90,13 @@ pub(crate) fn serve(prepared: Prepared, signals: &Signals) -> Result<Stop, NodeE
         .sampling
         .keys
         .attach(channels.reporting_doorbells(), Arc::clone(&shared.ledger));
-    let source = http::Source {
+    let source = report::http::Source {
         shared: Arc::clone(&shared),
         settings: Arc::clone(&settings),
         clock,
         doorbells: channels.reporting_doorbells(),
     };
-    http::begin(http, &config.http, source).map_err(NodeError::Thread)?;
+    report::http::begin(http, &config.http, source).map_err(NodeError::Thread)?;
 
     signals.wait_for_stop().map_err(NodeError::Signals)?;
     signals.rearm();

@@ -13,14 +13,14 @@ tests_of() {
     *.md) ;;
     src/build/* | src/engine/script/*) echo mayfly=engine::script:: formats cluster=scripts:: ;;
     src/engine/*) echo mayfly=conformance:: formats coverage ;;
-    src/snapshot/* | src/node/snapshots/*) echo formats cluster=snapshot::folded ;;
-    src/raft/slow/*) echo raft_sim=slow:: mayfly=node::cores:: cluster=slow_members:: ;;
+    src/snapshot/* | src/node/cluster/snapshots/*) echo formats cluster=snapshot::folded ;;
+    src/raft/slow/*) echo raft_sim=slow:: mayfly=node::roles::cores:: cluster=slow_members:: ;;
     src/raft/* | tests/consensus/*) echo raft_scenarios raft_script raft_sim=all_scenarios ;;
     src/shard/*) echo shard_model cluster=shards::migration ;;
     src/node/sharding/* | src/cli/@(shard|job)/*) echo cluster=shards::{migration,reshard,start} ;;
-    src/node/net_role/* | src/net/*) echo cluster={protocol,pipelines,replies,links}:: ;;
+    src/node/roles/net/* | src/net/*) echo cluster={protocol,pipelines,replies,links}:: ;;
     src/node/@(apply_role|raft_role|cores|runtime)/*)
-        echo mayfly=node::cores:: cluster={failover,blocking,slow_requests}:: ;;
+        echo mayfly=node::roles::cores:: cluster={failover,blocking,slow_requests}:: ;;
     src/node/@(commands|session)/*) echo coverage cluster={clients,transactions}::folded ;;
     src/node/@(bootstrap|lifecycle|recovery)/*) echo cluster={bootstrap,stop,recovery}:: ;;
     src/node/memory/*) echo cluster={backstop,node_limit}:: ;;

@@ -15,7 +15,7 @@ const LAYERS: [(&str, &[&str]); 3] = [
         &["base", "types", "keyspace", "command", "state", "export", "handlers script", "run"],
     ),
     (
-        "node::net_role::",
+        "node::roles::net::",
         &[
             "env",
             "upstream",
@@ -161,7 +161,7 @@ fn the_methods_of_large_types_stay_in_their_folder() {
         for (name, home) in [
             ("Keyspace", "engine/keyspace/operations/"),
             ("Engine", "engine/run/"),
-            ("NetRole", "node/net_role/stages/"),
+            ("NetRole", "node/roles/net/stages/"),
         ] {
             let is_home = [home, "test"].iter().any(|it| path.contains(it))
                 || text.contains(&format!("struct {name} {{"));
@@ -189,10 +189,10 @@ fn forbidden_imports_and_cycles_are_found() {
         ("engine/state/locks.rs", "use crate::engine::handlers::Context;", 1),
         ("engine/command/row.rs", "use crate::engine::handlers::Context;", 0),
         ("engine/run/mod.rs", "use crate::engine::reply::Reply;", 1),
-        ("node/net_role/client/mod.rs", "use super::{env::A, gate::B};", 1),
-        ("node/net_role/gate/mod.rs", "use super::{NetRole, client::A};", 1),
-        ("node/net_role/mod.rs", "use super::raft_role::A;", 1),
-        ("node/net_role/mod.rs", "#[cfg(test)]\nuse super::raft_role::A;", 0),
+        ("node/roles/net/client/mod.rs", "use super::{env::A, gate::B};", 1),
+        ("node/roles/net/gate/mod.rs", "use super::{NetRole, client::A};", 1),
+        ("node/roles/net/mod.rs", "use super::raft_role::A;", 1),
+        ("node/roles/net/mod.rs", "#[cfg(test)]\nuse super::raft_role::A;", 0),
     ];
     for (path, text, count) in cases {
         assert_eq!(imports(path, text).into_iter().filter(is_forbidden).count(), count, "{text}");

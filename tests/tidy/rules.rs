@@ -16,7 +16,7 @@ pub const PURE: [&str; 19] = [
     "src/shard/",
     "src/engine/",
     "src/snapshot/",
-    "src/node/apply_role/state_machine.rs",
+    "src/node/roles/apply/state_machine.rs",
     "src/node/memory/rule/",
     "src/net/resp/",
     "src/net/frame/",
@@ -84,14 +84,14 @@ pub const UNSAFE_ALLOWED: [&str; 5] = [
     "src/build/lua.rs",
     // These call functions of `sys` that have preconditions about threads.
     "src/config/secrets.rs",
-    "src/node/apply_role/dry_run.rs",
+    "src/node/roles/apply/dry_run.rs",
 ];
 
 /// It expands the list of data types, and must not need a change for a new one.
 const GLOB_ALLOWED: &str = "src/engine/types/value.rs";
 
 /// The places in `src` that may start a thread other than with `sys::spawn`.
-const STARTS_THREADS: [&str; 2] = ["src/sys", "src/node/cores/mod.rs"];
+const STARTS_THREADS: [&str; 2] = ["src/sys", "src/node/roles/cores/mod.rs"];
 
 /// The only test file that may wait for a fixed time.
 pub const SLEEPS: [&str; 1] = ["tests/support/wait.rs"];

@@ -80,7 +80,7 @@ fn pure_modules_name_nothing_impure() {
         for path in PURE_FILES {
             breaks(path, import, "in a pure module");
         }
-        keeps("src/node/cores/mod.rs", &import.replace("use std as lib;", ""));
+        keeps("src/node/roles/cores/mod.rs", &import.replace("use std as lib;", ""));
     }
     for path in PURE_FILES {
         keeps(path, "use crate::random::Random; // not of glommio");
@@ -102,7 +102,7 @@ fn pure_modules_name_nothing_impure() {
 #[test]
 fn the_runtime_is_named_in_net_and_node_only() {
     breaks("src/base/glob.rs", "use glommio::timer::sleep;", "glommio outside");
-    keeps("src/node/cores/mod.rs", "use glommio::timer::sleep;");
+    keeps("src/node/roles/cores/mod.rs", "use glommio::timer::sleep;");
 }
 
 #[test]

@@ -6,7 +6,7 @@ use mayfly::engine::base::reply::{Protocol, Reply};
 use mayfly::engine::command::batch::{ArchivedBatch, Batch};
 use mayfly::engine::command::lookup;
 use mayfly::engine::keyspace::Deadline;
-use mayfly::node::apply_role::StateMachine;
+use mayfly::node::roles::apply::StateMachine;
 use mayfly::numbers::{Index, MemberId, Seq, Term};
 use mayfly::raft::types::{Entry, EntryBody, Payload};
 use mayfly::snapshot;

@@ -26,7 +26,7 @@ use self::source::{Cluster, Entry};
 use self::store::Partial;
 use crate::engine::export::rdb::backup::Mark;
 use crate::node::host::signals::Signals;
-use crate::node::runtime::bus::is_marked_as_shard;
+use crate::node::shared::shards::bus::is_marked_as_shard;
 use crate::shard::SlotSet;
 
 /// For how long the shards are tried again while that saves no further slot, and how often. A

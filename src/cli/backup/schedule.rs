@@ -1,5 +1,5 @@
 //! `--every`: takes a backup at each interval, when the last nodes stop, and when a majority is
-//! lost. The other side of a final backup is `node::lifecycle::final_backup`.
+//! lost. The other side of a final backup is `node::cluster::lifecycle::final_backup`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -13,7 +13,7 @@ use crate::client::Client;
 use crate::engine::export::rdb::backup::Mark;
 use crate::node::host::signals::Signals;
 use crate::node::overview::Info;
-use crate::node::runtime::backups::phase;
+use crate::node::shared::status::backups::phase;
 use crate::numbers::ClusterId;
 use crate::shard::SlotSet;
 

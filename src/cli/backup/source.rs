@@ -18,7 +18,7 @@ use crate::node::host::signals::Signals;
 use crate::node::overview::{
     Dial, Info, Member, Overview, Role, SECTIONS, Survey, member_addresses, part,
 };
-use crate::node::runtime::contact::Unreachable;
+use crate::node::shared::contact::Unreachable;
 use crate::numbers::ClusterId;
 use crate::shard::SlotSet;
 use crate::tls::Mismatch;

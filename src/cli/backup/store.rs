@@ -10,7 +10,7 @@ use super::{Error, Result, say, warn};
 use crate::backup::cold_start::rotation;
 use crate::backup::folder::{Backup, backdate, list, scan, verified, verify};
 use crate::engine::export::rdb::backup::Manifest;
-use crate::node::runtime::shared::random_id;
+use crate::node::shared::random_id;
 use crate::numbers::ClusterId;
 use crate::shard::SlotSet;
 

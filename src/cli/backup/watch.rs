@@ -12,8 +12,8 @@ use super::source::{Entry, call};
 use super::{Result, warn};
 use crate::client::{Client, Reply};
 use crate::net::resolve::Pinned;
-use crate::node::runtime::backups::phase;
-use crate::node::runtime::shared::random_id;
+use crate::node::shared::random_id;
+use crate::node::shared::status::backups::phase;
 use crate::sys;
 
 pub const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -8,7 +8,7 @@ use crate::cli::job::console::Console;
 use crate::cli::job::{Error, Result};
 use crate::client::{Reply, encode};
 use crate::engine::base::settings::DATABASES_MAX;
-use crate::node::import::sample::{Sampled, scan};
+use crate::node::redis::import::sample::{Sampled, scan};
 
 /// No server has this database, so one that accepts it ignores SELECT.
 const IMPOSSIBLE_DATABASE: u64 = i32::MAX as u64;

@@ -334,7 +334,7 @@ fn open(target: &mut Cluster<'_>) -> Result {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::import::topology::Group;
+    use crate::node::redis::import::topology::Group;
 
     fn primary(slots: &str, replid: &str, offset: u64) -> Primary {
         let (slots, primary) = (slots.parse().unwrap(), format!("{replid}:1"));

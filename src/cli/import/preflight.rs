@@ -17,10 +17,10 @@ use crate::engine::base::pools::Pools;
 use crate::engine::base::rdb::OVERSIZED_BYTES;
 use crate::engine::export::rdb::file::Part;
 use crate::node::host::clock::unix_seconds;
-use crate::node::import::preflight as rules;
-use crate::node::import::sample::{Sample, SampleSize, Sizes, check_types};
-use crate::node::import::savings::{Key, Savings};
 use crate::node::overview::Info;
+use crate::node::redis::import::preflight as rules;
+use crate::node::redis::import::sample::{Sample, SampleSize, Sizes, check_types};
+use crate::node::redis::import::savings::{Key, Savings};
 use crate::shard::{Layout, SLOT_COUNT, SlotSet};
 
 /// DUMP of a larger value would block the source.

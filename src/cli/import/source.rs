@@ -11,9 +11,9 @@ use crate::cli::job::console::Console;
 use crate::cli::job::{Error, Result};
 use crate::client::{Reply, encode};
 use crate::config::HostPort;
-use crate::node::import::sample::{self, Problem, Sampled};
-use crate::node::import::topology::{Access, Group, SourceError, SourceNode, Topology};
 use crate::node::overview::Info;
+use crate::node::redis::import::sample::{self, Problem, Sampled};
+use crate::node::redis::import::topology::{Access, Group, SourceError, SourceNode, Topology};
 
 /// The ACL rules for reading a source.
 pub const READER_RULES: &str = "~* +@read +@connection +info";

@@ -7,7 +7,7 @@ use super::{Error, Job, Result};
 use crate::base::error_code::ErrorCode;
 use crate::client::{Client, Reply};
 use crate::node::overview::{Info, command_line, redis_cli};
-use crate::node::runtime::contact::Unreachable;
+use crate::node::shared::contact::Unreachable;
 use crate::shard::{Record, Request, Shard, View, decode, encode, is_valid_name};
 use crate::tls::Mismatch;
 

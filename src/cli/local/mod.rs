@@ -21,11 +21,11 @@ use self::child::Child;
 use self::options::{LocalConfig, Respawn};
 use crate::config::{HttpPort, NodeConfig, PlacementRequest};
 use crate::logging::{print_error, print_line};
+use crate::node::cluster::lifecycle::preflight;
+use crate::node::cluster::lifecycle::shutdown::REPLACEMENT_TIMEOUT;
 use crate::node::host::cpu;
 use crate::node::host::signals::Signals;
 use crate::node::host::topology::Topology;
-use crate::node::lifecycle::preflight;
-use crate::node::lifecycle::shutdown::REPLACEMENT_TIMEOUT;
 use crate::node::memory::{limit, share};
 
 /// How long nodes have to shut down before they are killed.

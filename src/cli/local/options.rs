@@ -9,7 +9,7 @@ use crate::config::options::{all, option, overrides};
 use crate::config::{
     BindAddress, ConfigError, DIRECTIVES, Directive, NodeConfig, directives, prefer_ports,
 };
-use crate::node::runtime::shared::random_id;
+use crate::node::shared::random_id;
 
 /// A whole cluster on this machine.
 #[derive(Clone, Debug)]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::client::{Client, ClientError, Reply};
 use crate::config::{NodeConfig, ShardOptions};
 use crate::node::overview::Info;
-use crate::node::runtime::contact::{self, Unreachable};
+use crate::node::shared::contact::{self, Unreachable};
 use crate::shard::{self, Health, Shard, View};
 
 /// The timeout for one reply. The supervisor is blocked while it waits, but a node still runs an

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use super::table;
 use crate::cli::target::Target;
-use crate::node::info::human;
 use crate::node::overview::{
     LATENCY_WINDOW_MS, Overview, PREFIX_SECTIONS, PrefixPoll, Prefixes, Shards, Survey, age,
 };
-use crate::node::stats::key_search::RESULT_FRESH;
-use crate::node::stats::prefixes::Totals;
+use crate::node::report::info::human;
+use crate::node::shared::stats::key_search::RESULT_FRESH;
+use crate::node::shared::stats::prefixes::Totals;
 
 const POLL_PAUSE: Duration = Duration::from_millis(200);
 

@@ -3,8 +3,8 @@
 use crate::config::acl_file::UserLines;
 use crate::config::{Settings, Tunables, raw};
 use crate::engine::state::acl::Acl;
-use crate::node::runtime::contact::Credentials;
-use crate::node::runtime::login::user_name;
+use crate::node::shared::contact::Credentials;
+use crate::node::shared::contact::login::user_name;
 
 /// The command line comes first, then the file, and then `fallback`. Returns the node's settings
 /// with that login, and the password unless the file has supplied it.

@@ -20,7 +20,7 @@ use super::warn;
 use crate::client::{Client, Reply};
 use crate::config::{ConfigError, HostPort, Settings, Tunables};
 use crate::node::overview::Dial;
-use crate::node::runtime::contact::{Credentials, Unreachable, contact, dial, unless_denied};
+use crate::node::shared::contact::{Credentials, Unreachable, contact, dial, unless_denied};
 use crate::tls::{ClientOptions, Dialler};
 
 /// The ids of the arguments that hold whole addresses.

@@ -14,8 +14,8 @@ use crate::engine::base::reply::Reply;
 use crate::engine::command::{CommandId, NodeCommand, resolve, spec};
 use crate::engine::state::acl::{Acl, CallSite, Denial, Denied, full_name};
 use crate::engine::state::script_log::ScriptDenial;
-use crate::node::runtime::shared::fill_randomly;
-use crate::node::runtime::users::with_default_user;
+use crate::node::shared::clients::users::with_default_user;
+use crate::node::shared::fill_randomly;
 
 /// The default and maximum length in bits of a password from ACL GENPASS.
 const PASSWORD_BITS: i64 = 256;

@@ -14,10 +14,10 @@ use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::{Handler, NodeCommand, spec};
 use crate::engine::state::pause::Paused;
 use crate::engine::state::pubsub::Topic;
-use crate::node::runtime::survey::{
+use crate::node::shared::mail::survey::{
     ClientFilter, Condition, Findings, KillReply, Property, Scope, Survey,
 };
-use crate::node::session::ReplyMode;
+use crate::node::shared::session::ReplyMode;
 use crate::numbers::Millis;
 
 /// Sizes of a client's buffers, in bytes.

@@ -6,8 +6,8 @@ use super::client::flags_of;
 use super::{Arguments, NodeView, Session, excerpt, failure, is_keyword};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;
-use crate::node::runtime::survey::{ClientClass, ClientFilter, Condition, Property};
-use crate::node::session::ListenerKind;
+use crate::node::shared::mail::survey::{ClientClass, ClientFilter, Condition, Property};
+use crate::node::shared::session::ListenerKind;
 use crate::numbers::Millis;
 
 /// The flags that FLAGS accepts. No client here has some of them.

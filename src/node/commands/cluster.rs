@@ -15,10 +15,10 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::Reply;
 use crate::engine::base::slot::{SLOT_COUNT, key_slot};
 use crate::engine::command::NodeCommand;
-use crate::node::info::{host_and_port, mode, replicas, run_id};
-use crate::node::runtime::mailbox::AdminCommand;
-use crate::node::runtime::state::NodeState;
-use crate::node::stats::report::RaftReport;
+use crate::node::report::info::{host_and_port, mode, replicas, run_id};
+use crate::node::shared::mail::AdminCommand;
+use crate::node::shared::stats::report::RaftReport;
+use crate::node::shared::status::state::NodeState;
 use crate::shard::{Health, Shard};
 
 /// Refuses the commands of Redis Cluster on a standalone server. Applications probe with them, and

@@ -11,10 +11,10 @@ use crate::config::{SettingError, ValueError, is_of_cluster, raw, value_for_log}
 use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::Reply;
 use crate::engine::command::NodeCommand;
-use crate::node::info::mode;
-use crate::node::lifecycle::preflight;
-use crate::node::runtime::mailbox::AdminCommand;
-use crate::node::session::is_acl_setting;
+use crate::node::cluster::lifecycle::preflight;
+use crate::node::report::info::mode;
+use crate::node::shared::mail::AdminCommand;
+use crate::node::shared::session::is_acl_setting;
 
 pub fn run(
     argv: Arguments<'_, '_>,

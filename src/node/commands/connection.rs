@@ -16,11 +16,11 @@ use crate::engine::handlers::context::time::write_time;
 use crate::engine::keyspace::database_among;
 use crate::engine::state::acl::{DEFAULT_USER, hash_of};
 use crate::node::host::clock::distinct_unix_micros;
-use crate::node::info::mode;
-use crate::node::runtime::shared::Shared;
-use crate::node::runtime::state::NodeState;
-use crate::node::session::Credential;
-use crate::node::session::{ListenerKind, ReplyMode};
+use crate::node::report::info::mode;
+use crate::node::shared::Shared;
+use crate::node::shared::session::Credential;
+use crate::node::shared::session::{ListenerKind, ReplyMode};
+use crate::node::shared::status::state::NodeState;
 
 const WRONG_PASSWORD: CommandError =
     CommandError::text("WRONGPASS invalid username-password pair or user is disabled.");

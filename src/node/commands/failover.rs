@@ -5,7 +5,7 @@
 use super::{Arguments, Outcome, admin, is_keyword};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
-use crate::node::runtime::mailbox::{AdminCommand, FailoverTarget};
+use crate::node::shared::mail::{AdminCommand, FailoverTarget};
 use crate::numbers::Millis;
 
 /// FAILOVER `[TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds]`

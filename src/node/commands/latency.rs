@@ -10,11 +10,11 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::Reply;
 use crate::engine::command::NodeCommand;
 use crate::node::host::clock::unix_seconds;
-use crate::node::info::statistics;
-use crate::node::stats::latency::{
+use crate::node::report::info::statistics;
+use crate::node::shared::stats::latency::{
     COMMAND, EVICTION_CYCLE, EXPIRE_CYCLE, Event, FAST_COMMAND, RAFT_COMMIT, SNAPSHOT_INSTALL,
 };
-use crate::node::stats::report::EngineReport;
+use crate::node::shared::stats::report::EngineReport;
 
 pub fn run(
     argv: Arguments<'_, '_>,

@@ -1,8 +1,8 @@
-//! CLIENT MAINT_NOTIFICATIONS. See [`crate::node::session::maintenance`].
+//! CLIENT MAINT_NOTIFICATIONS. See [`crate::node::shared::session::maintenance`].
 
 use super::{Arguments, CommandError, Reply, Session, is_keyword};
 use crate::engine::base::reply::Protocol;
-use crate::node::session::maintenance::Maintenance;
+use crate::node::shared::session::maintenance::Maintenance;
 
 /// A node advertises one address, so it serves for all of these.
 const ENDPOINT_TYPES: [&str; 4] = ["internal-ip", "internal-fqdn", "external-ip", "external-fqdn"];

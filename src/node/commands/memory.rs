@@ -8,10 +8,10 @@ use super::{
 use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::Reply;
 use crate::engine::command::NodeCommand;
-use crate::node::info::Usage;
 use crate::node::memory::gauge;
-use crate::node::runtime::shared::Shared;
-use crate::node::stats::report::{EngineReport, RaftReport};
+use crate::node::report::info::Usage;
+use crate::node::shared::Shared;
+use crate::node::shared::stats::report::{EngineReport, RaftReport};
 use crate::sys;
 
 pub fn run(

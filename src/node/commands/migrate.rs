@@ -7,8 +7,8 @@ use std::time::Duration;
 use super::{Arguments, Outcome, Wait, is_keyword};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
-use crate::node::export::migrate::{Migration, Stage, Target};
-use crate::node::runtime::contact::Credentials;
+use crate::node::redis::export::migrate::{Migration, Stage, Target};
+use crate::node::shared::contact::Credentials;
 
 /// The timeout that Redis uses if the given one is 0 or negative.
 const TIMEOUT_MS: i64 = 1000;

@@ -47,13 +47,13 @@ use crate::engine::command::{
     NodeAction, NodeCommand, help, lookup, resolve, spec, unknown_options,
 };
 use crate::engine::state::pubsub::Question;
-use crate::node::export::migrate::Migration;
-use crate::node::info::{self, NodeView};
-use crate::node::runtime::mailbox::AdminCommand;
-use crate::node::runtime::payloads::transfer::Request;
-use crate::node::runtime::survey::{Scope, Survey};
-use crate::node::session::{Session, is_keyword};
-use crate::node::stats::report::{EngineReport, RaftReport};
+use crate::node::redis::export::migrate::Migration;
+use crate::node::report::info::{self, NodeView};
+use crate::node::shared::mail::AdminCommand;
+use crate::node::shared::mail::payloads::transfer::Request;
+use crate::node::shared::mail::survey::{Scope, Survey};
+use crate::node::shared::session::{Session, is_keyword};
+use crate::node::shared::stats::report::{EngineReport, RaftReport};
 
 pub use acl::{check, check_again, deny_login, deny_script};
 pub use client::{Buffers, describe, finish_survey};

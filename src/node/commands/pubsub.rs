@@ -11,7 +11,7 @@ use crate::base::limits::CHANNEL_PATTERN_PASSES_MAX;
 use crate::engine::command::{CommandSpec, Handler, SessionCommand, resolve};
 use crate::engine::state::pubsub::{Question, Topic};
 use crate::engine::state::sharding::{CROSS_SLOT, Route, redirection};
-use crate::node::session::Subscriptions;
+use crate::node::shared::session::Subscriptions;
 
 /// The error for a command that a subscribed RESP2 client may not send.
 pub fn subscriber_refusal(

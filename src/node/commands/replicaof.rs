@@ -9,7 +9,7 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;
 use crate::engine::base::reply::Reply;
 use crate::engine::state::import::Source;
-use crate::node::import::probe;
+use crate::node::redis::import::probe;
 
 /// Bounds what a probe keeps in memory.
 const PROBE_BYTES_MAX: usize = 128 << 10;

@@ -9,8 +9,8 @@
 //! These two arguments do not count toward the arity, which stays that of Redis.
 
 use super::{Arguments, NodeView, Session, is_keyword};
-use crate::node::info::mode;
-use crate::node::runtime::survey::Scope;
+use crate::node::report::info::mode;
+use crate::node::shared::mail::survey::Scope;
 
 /// Splits the SCOPE option off a command that accepts it.
 pub fn split<'a, 'b>(argv: Arguments<'a, 'b>) -> (Arguments<'a, 'b>, Option<Scope>) {

@@ -28,10 +28,10 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::Reply;
 use crate::engine::command::lookup;
 use crate::engine::state::acl::{Acl, DEFAULT_USER};
-use crate::node::info::{mode, run_id};
-use crate::node::runtime::mailbox::AdminCommand;
-use crate::node::runtime::state::NodeState;
-use crate::node::stats::report::RaftReport;
+use crate::node::report::info::{mode, run_id};
+use crate::node::shared::mail::AdminCommand;
+use crate::node::shared::stats::report::RaftReport;
+use crate::node::shared::status::state::NodeState;
 
 /// The report that a client of the discovery port asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]

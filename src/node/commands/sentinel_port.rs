@@ -10,7 +10,7 @@ use super::{
 use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::Reply;
 use crate::engine::command::{CommandId, Flags, Handler, NodeCommand, lookup, resolve, spec};
-use crate::node::runtime::survey::{Condition, Property, Scope, Survey};
+use crate::node::shared::mail::survey::{Condition, Property, Scope, Survey};
 
 /// The commands that the client port has too. SENTINEL is the only other one.
 #[rustfmt::skip]

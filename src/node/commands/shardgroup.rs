@@ -4,7 +4,7 @@ use super::{Arguments, NodeView, Outcome, admin, is_keyword};
 use crate::config::HostPort;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::Reply;
-use crate::node::runtime::mailbox::AdminCommand;
+use crate::node::shared::mail::AdminCommand;
 use crate::shard::View;
 
 /// RedisRaft's type of a slot range that is not being migrated.

@@ -7,7 +7,7 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;
 use crate::engine::base::reply::Reply;
 use crate::engine::command::NodeCommand;
-use crate::node::stats::commandlog::{LogEntry, LogKind};
+use crate::node::shared::stats::commandlog::{LogEntry, LogKind};
 
 /// The number of entries that SLOWLOG GET shows by default.
 const GET_DEFAULT: usize = 10;

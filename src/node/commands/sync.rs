@@ -1,4 +1,4 @@
-//! REPLCONF, SYNC and PSYNC: a client becomes a [replica](crate::node::export) of this node.
+//! REPLCONF, SYNC and PSYNC: a client becomes a [replica](crate::node::redis::export) of this node.
 
 use super::{
     Arguments, NodeView, Outcome, QUOTED_BYTES_MAX, Session, Wait, excerpt, failure, is_keyword,
@@ -9,11 +9,11 @@ use crate::engine::base::reply::Reply;
 use crate::engine::command::lookup;
 use crate::engine::export::rdb::FieldDeadlines;
 use crate::engine::export::rdb::backup::Mark;
-use crate::node::export::refusal;
-use crate::node::info::mode;
-use crate::node::runtime::backups::phase;
-use crate::node::runtime::payloads::transfer::{MEMBER_TTL_CAPABILITY, Request};
-use crate::node::runtime::state::NodeState;
+use crate::node::redis::export::refusal;
+use crate::node::report::info::mode;
+use crate::node::shared::mail::payloads::transfer::{MEMBER_TTL_CAPABILITY, Request};
+use crate::node::shared::status::backups::phase;
+use crate::node::shared::status::state::NodeState;
 
 /// The maximum length of a host name.
 const HOST_BYTES_MAX: usize = 255;

@@ -4,9 +4,9 @@
 //! leaders publish. An unsharded cluster is one shard with all slots.
 
 use super::{NodeView, Session};
-use crate::node::info::{host_and_port, mode, run_id};
-use crate::node::runtime::profiles::Profile;
-use crate::node::stats::report::RaftReport;
+use crate::node::report::info::{host_and_port, mode, run_id};
+use crate::node::shared::clients::profiles::Profile;
+use crate::node::shared::stats::report::RaftReport;
 use crate::raft::Status;
 use crate::raft::types::Member;
 use crate::shard::{self, Health, Record, Shard, SlotSet};

@@ -8,8 +8,8 @@ use super::{
     scope,
 };
 use crate::engine::base::number::integer;
-use crate::node::runtime::survey::{Findings, Scope};
-use crate::node::session::tracking::{Mode, Redirect, Tracking};
+use crate::node::shared::mail::survey::{Findings, Scope};
+use crate::node::shared::session::tracking::{Mode, Redirect, Tracking};
 
 /// The parsed options of CLIENT TRACKING.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

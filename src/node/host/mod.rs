@@ -4,12 +4,14 @@
 pub(crate) mod cgroup;
 pub mod clock;
 pub mod cpu;
+pub mod panics;
 pub mod placement;
 pub mod predecessor;
 pub mod process;
 pub mod signals;
 pub(crate) mod stalls;
 pub mod system_check;
+pub(crate) mod tasks;
 pub mod tcp_table;
 pub mod topology;
 #[cfg(test)]

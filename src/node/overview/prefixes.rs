@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::{Answer, Info, Json, Overview, Shards, part};
-use crate::node::stats::prefixes::{PrefixTable, Row, Totals};
+use crate::node::shared::stats::prefixes::{PrefixTable, Row, Totals};
 
 pub(crate) const PREFIX_SECTIONS: &[&str] = &["raft", "prefixes"];
 

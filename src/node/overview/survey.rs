@@ -14,10 +14,10 @@ use futures_lite::future::block_on;
 use super::info::Info;
 use crate::base::error_code::ErrorCode;
 use crate::client::{Client, Reply};
-use crate::node::runtime::contact::{Credentials, Unreachable, contact_over};
-use crate::node::runtime::settings::{Live, SharedSettings};
-use crate::node::tasks::client::{AsyncClient, Transport};
-use crate::node::tasks::{self, Queue};
+use crate::node::host::tasks::client::{AsyncClient, Transport};
+use crate::node::host::tasks::{self, Queue};
+use crate::node::shared::contact::{Credentials, Unreachable, contact_over};
+use crate::node::shared::settings::{Live, SharedSettings};
 use crate::sys;
 
 /// The INFO sections that an overview needs.

@@ -8,7 +8,7 @@ use super::link::{LinkError, ShardLink, Target};
 use crate::client::Reply;
 use crate::engine::base::skew::Skew;
 use crate::level::{Feature, Level};
-use crate::node::tasks::{Queue, Task, timeout};
+use crate::node::host::tasks::{Queue, Task, timeout};
 use crate::shard::{Record, View};
 
 /// Equal clocks can seem this far apart, since each is rounded to milliseconds.

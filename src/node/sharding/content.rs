@@ -7,9 +7,9 @@ use super::{Local, hex};
 use crate::client::Reply;
 use crate::config::raw;
 use crate::engine::handlers::shard::exports_open_users;
-use crate::node::bootstrap::conflicts::OpenCluster;
-use crate::node::runtime::login::user_name;
-use crate::node::runtime::shared::Ending;
+use crate::node::cluster::bootstrap::conflicts::OpenCluster;
+use crate::node::shared::Ending;
+use crate::node::shared::contact::login::user_name;
 use crate::numbers::ClusterId;
 use crate::shard::{self, Revision};
 

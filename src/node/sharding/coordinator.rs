@@ -15,8 +15,8 @@ use super::{Local, messages};
 use crate::engine::base::settings::{DatabaseSetting, SettingKey};
 use crate::engine::keyspace::digest_of;
 use crate::engine::state::acl::Acl;
-use crate::node::runtime::bus::Leadership;
-use crate::node::tasks::timeout;
+use crate::node::host::tasks::timeout;
+use crate::node::shared::shards::bus::Leadership;
 use crate::shard::{Details, Dispute, Phase, Request, Shard};
 
 /// How often the leader looks for changed users, functions and settings.

@@ -7,8 +7,8 @@ use super::seeds::{self, Backoff};
 use super::survey::{Asker, Findings, HAS_LOST_NAMESAKES, Survey};
 use super::{Local, clocks, content, placement};
 use crate::config::ShardOptions;
-use crate::node::bootstrap::join::STARTUP_GRACE;
-use crate::node::runtime::bus::{Leadership, is_marked_as_shard};
+use crate::node::cluster::bootstrap::join::STARTUP_GRACE;
+use crate::node::shared::shards::bus::{Leadership, is_marked_as_shard};
 use crate::shard::{Enrollment, Incarnation, Request, Shard};
 
 #[derive(Default)]

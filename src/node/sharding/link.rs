@@ -14,13 +14,13 @@ use crate::base::error_code::ErrorCode;
 use crate::client::{self, ClientError, Reply};
 use crate::config::raw;
 use crate::engine::state::sharding::Standing;
-use crate::node::bootstrap::denial;
-use crate::node::runtime::bus::{Bus, Traffic};
-use crate::node::runtime::contact::{Credentials, Unreachable, contact_over, unless_denied};
-use crate::node::runtime::mailbox::ToNet;
-use crate::node::runtime::settings::SharedSettings;
-use crate::node::runtime::shared::Shared;
-use crate::node::tasks::client::{AsyncClient, Detached, Transport};
+use crate::node::cluster::bootstrap::denial;
+use crate::node::host::tasks::client::{AsyncClient, Detached, Transport};
+use crate::node::shared::Shared;
+use crate::node::shared::contact::{Credentials, Unreachable, contact_over, unless_denied};
+use crate::node::shared::mail::ToNet;
+use crate::node::shared::settings::SharedSettings;
+use crate::node::shared::shards::bus::{Bus, Traffic};
 use crate::shard::{self, Health, Refusal, Request, Shard, View};
 
 /// The default timeout for each read and write.

@@ -2,7 +2,7 @@
 //!
 //! They are numbered by the index of their entry, and the receiver ignores repeats. So they arrive
 //! once and in order across a failover on either side. A new leader says where it starts, and so
-//! does one whose [backlog](crate::node::runtime::shard_backlog) has dropped messages. If the
+//! does one whose [backlog](crate::node::shared::shards::shard_backlog) has dropped messages. If the
 //! receiver has not come that far, it disconnects its subscribers.
 
 use std::sync::atomic::Ordering::Relaxed;
@@ -11,8 +11,8 @@ use std::time::Duration;
 use super::link::{LinkError, ShardLink};
 use super::peer::RETRY_PAUSE;
 use super::{Local, hex};
-use crate::node::runtime::shard_backlog::Cursor;
-use crate::node::tasks::{sleep, timeout};
+use crate::node::host::tasks::{sleep, timeout};
+use crate::node::shared::shards::shard_backlog::Cursor;
 use crate::numbers::ClusterId;
 
 /// How long a new leader waits for its senders to start. A shard that is joining has none.

@@ -40,11 +40,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{AcqRel, Release};
 
 use self::link::{LinkError, ShardLink, Target};
-use crate::node::runtime::admin::Admin;
-use crate::node::runtime::mailbox::{Mailbox, ToNet};
-use crate::node::runtime::settings::SharedSettings;
-use crate::node::runtime::shared::Shared;
-use crate::node::tasks::{self, Queue};
+use crate::node::host::tasks::{self, Queue};
+use crate::node::shared::Shared;
+use crate::node::shared::mail::admin::Admin;
+use crate::node::shared::mail::{Mailbox, ToNet};
+use crate::node::shared::settings::SharedSettings;
 use crate::numbers::ClusterId;
 use crate::shard::{Refusal, Shard};
 

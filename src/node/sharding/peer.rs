@@ -13,8 +13,8 @@ use super::messages::Sender;
 use super::{Local, hex, rivals, subscribers, survey};
 use crate::client::Reply;
 use crate::engine::handlers::shard::view_digest;
-use crate::node::runtime::shard_backlog::Cursor;
-use crate::node::tasks::{self, Queue};
+use crate::node::host::tasks::{self, Queue};
+use crate::node::shared::shards::shard_backlog::Cursor;
 use crate::numbers::ClusterId;
 use crate::shard::{self, Request, Shard, View};
 

@@ -15,9 +15,9 @@ use crate::backup::cold_start::{Placement, Source};
 use crate::backup::folder::starter;
 use crate::client::Reply;
 use crate::config::ShardOptions;
-use crate::node::bootstrap::join::STARTUP_GRACE;
+use crate::node::cluster::bootstrap::join::STARTUP_GRACE;
+use crate::node::host::tasks::sleep;
 use crate::node::overview::Info;
-use crate::node::tasks::sleep;
 use crate::shard::SlotSet;
 
 /// The slots that a new shard claims unless they have an owner. A process decides only once, so

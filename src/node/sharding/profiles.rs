@@ -1,4 +1,4 @@
-//! Asks the other nodes for their [profiles](crate::node::runtime::profiles). This runs on every
+//! Asks the other nodes for their [profiles](crate::node::shared::clients::profiles). This runs on every
 //! node that has two client ports or a zone, also in an unsharded cluster.
 
 use std::collections::BTreeMap;
@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use super::Local;
 use super::link::{ShardLink, Target};
-use crate::node::info::run_id;
-use crate::node::runtime::profiles::Profile;
-use crate::node::runtime::settings::Live;
-use crate::node::runtime::shared::Shared;
+use crate::node::report::info::run_id;
+use crate::node::shared::Shared;
+use crate::node::shared::clients::profiles::Profile;
+use crate::node::shared::settings::Live;
 use crate::numbers::Boot;
 use crate::raft::types::Member;
 

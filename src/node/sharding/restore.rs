@@ -13,8 +13,8 @@ use super::{Local, placement};
 use crate::client::Reply;
 use crate::engine::export::rdb::file::{Item, SHARD_SLOTS};
 use crate::engine::keyspace::digest_of;
-use crate::node::runtime::bus::{Leadership, Restore};
-use crate::node::tasks::{sleep, timeout};
+use crate::node::host::tasks::{sleep, timeout};
+use crate::node::shared::shards::bus::{Leadership, Restore};
 use crate::numbers::ClusterId;
 use crate::shard::{Layout, Record, SLOT_COUNT, Shard, SlotSet, View};
 

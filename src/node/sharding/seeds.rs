@@ -10,9 +10,9 @@ use tokio::sync::Semaphore;
 
 use super::link::{LinkError, ShardLink};
 use super::{Local, peer, rivals};
-use crate::node::bootstrap::discovery::identity;
-use crate::node::runtime::bus::is_marked_as_shard;
-use crate::node::tasks::{Queue, Task};
+use crate::node::cluster::bootstrap::discovery::identity;
+use crate::node::host::tasks::{Queue, Task};
+use crate::node::shared::shards::bus::is_marked_as_shard;
 use crate::numbers::ClusterId;
 use crate::shard::{Record, Refusal, Shard, View};
 

@@ -9,7 +9,7 @@ use super::Local;
 use super::link::{LinkError, ShardLink, Target};
 use crate::base::limits::{HANDED_OVER_MS, STRAYS_MAX};
 use crate::engine::state::handover::{Elements, Taken};
-use crate::node::tasks::sleep;
+use crate::node::host::tasks::sleep;
 
 const RETRY: Duration = Duration::from_millis(50);
 

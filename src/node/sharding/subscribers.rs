@@ -7,7 +7,7 @@ use super::Local;
 use super::link::{LinkError, ShardLink, Target};
 use crate::client::Reply;
 use crate::engine::state::pubsub::directory::copies::{Page, Position};
-use crate::node::tasks::sleep;
+use crate::node::host::tasks::sleep;
 use crate::numbers::ClusterId;
 use crate::shard;
 

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use super::link::LinkError;
 use super::seeds::{self, Seed};
 use super::{Local, rivals};
-use crate::node::runtime::bus::Leadership;
+use crate::node::shared::shards::bus::Leadership;
 use crate::numbers::ClusterId;
 use crate::shard::{Record, Request, Shard, View};
 

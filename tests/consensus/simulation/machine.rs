@@ -57,7 +57,7 @@ mod engine {
     use mayfly::engine::command::batch::{ArchivedBatch, Batch, Commands};
     use mayfly::engine::command::lookup;
     use mayfly::level::Level;
-    use mayfly::node::apply_role::StateMachine;
+    use mayfly::node::roles::apply::StateMachine;
     use mayfly::raft::SnapshotState;
     use mayfly::raft::types::{Entry, Index, Millis, Payload};
     use mayfly::snapshot::{

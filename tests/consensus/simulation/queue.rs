@@ -13,7 +13,7 @@ use mayfly::engine::command::batch::{ArchivedBatch, Batch, Caller};
 use mayfly::engine::command::lookup;
 use mayfly::engine::state::blocked::WaitEnd;
 use mayfly::level::{Level, RETURNS};
-use mayfly::node::apply_role::StateMachine;
+use mayfly::node::roles::apply::StateMachine;
 use mayfly::raft::message::{Body, Message};
 use mayfly::raft::types::{Entry, EntryBody, Index, MemberId, Payload, Ticket};
 use mayfly::raft::{Config, FreshNode, Now, Output, Raft};

@@ -7,7 +7,7 @@ use mayfly::engine::base::reply::{Protocol, Reply};
 use mayfly::engine::command::batch::{Batch, Caller};
 use mayfly::engine::command::{Flags, Handler, lookup, spec};
 use mayfly::level::{LEVELS, Level};
-use mayfly::node::apply_role::StateMachine;
+use mayfly::node::roles::apply::StateMachine;
 use mayfly::numbers::{Index, MemberId, Seq, Term};
 use mayfly::raft::types::{Entry, EntryBody, Payload};
 use mayfly::snapshot::{Reader, write};

@@ -1,7 +1,7 @@
 //! Redis's failover commands, and the commands that are unnecessary or unsupported in Mayfly.
 
 use super::*;
-use crate::node::runtime::mailbox::FailoverTarget;
+use crate::node::shared::mail::FailoverTarget;
 
 fn waits_for(command: AdminCommand) -> String {
     format!("{:?}", Outcome::Wait(Wait::Admin(command)))

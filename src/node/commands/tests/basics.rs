@@ -4,7 +4,7 @@ use super::views::field;
 use super::*;
 use crate::engine::command::{CommandSpec, table};
 use crate::level::Level;
-use crate::node::runtime::payloads::membership::Ready;
+use crate::node::shared::mail::payloads::membership::Ready;
 use crate::raft::types::Applicant;
 
 #[test]

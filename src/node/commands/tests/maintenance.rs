@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::config::HostPort;
-use crate::node::runtime::payloads::moving::Destination;
-use crate::node::session::maintenance::Notice;
+use crate::node::shared::mail::payloads::moving::Destination;
+use crate::node::shared::session::maintenance::Notice;
 
 const ON: &str = "CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type internal-ip";
 

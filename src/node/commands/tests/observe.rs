@@ -3,8 +3,8 @@
 use super::*;
 use crate::engine::base::histogram::Histogram;
 use crate::engine::command::stat_slot;
-use crate::node::stats::commandlog::{LogEntry, LogKind};
-use crate::node::stats::latency::COMMAND;
+use crate::node::shared::stats::commandlog::{LogEntry, LogKind};
+use crate::node::shared::stats::latency::COMMAND;
 
 fn fixture() -> Fixture {
     let fixture = Fixture::new();

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::engine::state::pubsub::Topic;
-use crate::node::runtime::survey::ClientClass;
-use crate::node::session::subscriptions::SubscriptionChange;
+use crate::node::shared::mail::survey::ClientClass;
+use crate::node::shared::session::subscriptions::SubscriptionChange;
 
 #[test]
 fn each_name_is_confirmed_with_the_count_of_its_kind() {
@@ -30,7 +30,7 @@ fn each_name_is_confirmed_with_the_count_of_its_kind() {
 #[test]
 fn the_quota_includes_subscriptions_that_a_transaction_has_not_reported_yet() {
     let mut fixture = Fixture::new();
-    let room = 3 * crate::node::session::Subscriptions::bytes_of(b"a") / 2;
+    let room = 3 * crate::node::shared::session::Subscriptions::bytes_of(b"a") / 2;
     let of_others = fixture.shared.ledger.pools().subscriptions() - room;
     fixture.shared.net.subscription_bytes.store(of_others, std::sync::atomic::Ordering::Relaxed);
     fixture.check(&[

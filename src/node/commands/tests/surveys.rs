@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::engine::state::pause::Paused;
-use crate::node::runtime::survey::{Findings, Response};
+use crate::node::shared::mail::survey::{Findings, Response};
 
 fn survey(fixture: &mut Fixture, line: &str) -> (Survey, Scope) {
     let argv: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();

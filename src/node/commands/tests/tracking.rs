@@ -3,7 +3,7 @@
 use super::*;
 use crate::engine::state::pubsub::Subscriber;
 use crate::engine::state::tracking::Terms;
-use crate::node::runtime::survey::Findings;
+use crate::node::shared::mail::survey::Findings;
 
 const TARGET: Subscriber = Subscriber { stream: 1, connection: 42 };
 

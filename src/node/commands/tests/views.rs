@@ -3,7 +3,7 @@
 use super::*;
 use crate::engine::CommandStats;
 use crate::level::Level;
-use crate::node::stats::report::{DatabaseReport, LostQuorum, LostSlot};
+use crate::node::shared::stats::report::{DatabaseReport, LostQuorum, LostSlot};
 
 const ID2: &str = "b0000000000000000000000000000000b0000000";
 const ID3: &str = "c0000000000000000000000000000000c0000000";

@@ -3,7 +3,7 @@
 use super::cluster::wait_reason;
 use super::{Condition, Warning, percent_if_full};
 use crate::node::overview::{Member, NOT_ASKED, Overview, Role, age, part};
-use crate::node::runtime::alone;
+use crate::node::shared::contact::alone;
 
 /// The lag, in entries, above which a member gets a warning.
 const LAG_MAX: u64 = 10_000;

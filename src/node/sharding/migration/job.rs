@@ -16,10 +16,10 @@ use crate::base::limits::{
 };
 use crate::engine::base::skew::Skew;
 use crate::engine::base::skew::TargetClock;
-use crate::node::runtime::shard_backlog::Cursor;
+use crate::node::host::tasks::{sleep, timeout_at};
 use crate::node::sharding::clocks;
 use crate::node::sharding::link::{LinkError, ShardLink, Target};
-use crate::node::tasks::{sleep, timeout_at};
+use crate::node::shared::shards::shard_backlog::Cursor;
 use crate::shard::{self, Health, JobId, Outgoing, Refusal, Request, View};
 
 /// How long a source waits for the writes that its nodes have in flight, before it freezes the

@@ -19,10 +19,10 @@ use std::time::{Duration, Instant};
 
 use super::link::{ShardLink, Target};
 use crate::base::limits::MIGRATION_SILENCE_MS;
-use crate::node::runtime::mailbox::{Mailbox, ToApply};
-use crate::node::runtime::settings::SharedSettings;
-use crate::node::runtime::shared::Shared;
-use crate::node::tasks::{self, Queue, timeout};
+use crate::node::host::tasks::{self, Queue, timeout};
+use crate::node::shared::Shared;
+use crate::node::shared::mail::{Mailbox, ToApply};
+use crate::node::shared::settings::SharedSettings;
 use crate::shard::{JobId, Request, Shard, Stage};
 
 /// How often a task checks whether this node leads, and retries a request.

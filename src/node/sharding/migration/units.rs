@@ -13,10 +13,10 @@ use crate::base::limits::{
 };
 use crate::client::Reply;
 use crate::engine::types::string::compression::LOAD_WAIT;
-use crate::node::runtime::mailbox::ToApply;
-use crate::node::runtime::payloads::migration::{Backlog, Feed, Item, Order};
+use crate::node::host::tasks;
 use crate::node::sharding::link::ShardLink;
-use crate::node::tasks;
+use crate::node::shared::mail::ToApply;
+use crate::node::shared::mail::payloads::migration::{Backlog, Feed, Item, Order};
 use crate::shard::{self, JobId, Progress, Request, View};
 
 /// Without data, an empty unit is sent at this interval.

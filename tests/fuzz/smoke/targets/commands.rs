@@ -8,7 +8,7 @@ use mayfly::engine::base::reply::{Protocol, Reply};
 use mayfly::engine::command::batch::{ArchivedBatch, Batch, Commands};
 use mayfly::engine::command::table::all;
 use mayfly::engine::command::{CommandId, command_count, lookup, spec};
-use mayfly::node::apply_role::StateMachine;
+use mayfly::node::roles::apply::StateMachine;
 use mayfly::numbers::{Index, MemberId, Seq, Term};
 use mayfly::raft::types::{Entry, EntryBody, Payload};
 use mayfly::snapshot::{Reader, write};

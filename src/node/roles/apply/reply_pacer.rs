@@ -1,0 +1,108 @@
+//! Pauses the apply role if replies that cannot be put off would exhaust the node's memory.
+//!
+//! A read that does not fit is parked. But a write is already in the log, so it can be neither
+//! refused nor reordered, and nor can its client's earlier reads. A pass is therefore answered in
+//! parts, and each part with such replies asks the [rule](crate::node::memory::rule) first. So do
+//! the entries after those that have unblocked clients. During a pause, the other roles of the core
+//! keep running.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use crate::engine::base::pools::Pool;
+use crate::engine::base::reply::ReplyBound;
+use crate::node::memory::gauge;
+use crate::node::memory::rule::timers::{SLOW_MS, STALL_MS};
+use crate::node::memory::rule::{Decision, Demand, decide};
+use crate::node::shared::Shared;
+use crate::node::shared::clients::client_pressure::SMALL_OUTPUT_BYTES;
+use crate::node::shared::mail::Queued;
+use crate::node::shared::status::long_script::{Overseer, with_overseer};
+
+pub(super) const REPLY_BOUND: ReplyBound = ReplyBound::FreeMemory(make_room);
+
+/// The bound for reads that can be parked instead of waiting.
+pub(super) const READ_BOUND: ReplyBound = ReplyBound::FreeMemory(has_room);
+
+const POLL_INTERVAL: Duration = Duration::from_micros(100);
+
+#[derive(Default)]
+pub(super) struct ReplyPacer {
+    /// The replies that are not counted as undelivered yet.
+    uncounted_bytes: usize,
+    /// The large replies since the last wait that could not be parked.
+    forced_bytes: usize,
+}
+
+impl ReplyPacer {
+    /// Counts the replies of a part. The result must reach the net role together with them.
+    #[inline]
+    pub fn count(&mut self, bytes: usize, shared: &Shared) -> Option<Queued<()>> {
+        self.uncounted_bytes += bytes;
+        let undelivered = &shared.net.pressure.undelivered_bytes;
+        (self.uncounted_bytes >= SMALL_OUTPUT_BYTES)
+            .then(|| Queued::new((), std::mem::take(&mut self.uncounted_bytes), undelivered))
+    }
+
+    pub fn count_forced(&mut self, bytes: usize) {
+        self.forced_bytes += bytes;
+    }
+
+    #[inline]
+    pub fn is_due(&self) -> bool {
+        self.forced_bytes >= SMALL_OUTPUT_BYTES
+    }
+
+    /// Returns when the next part may be built.
+    #[cold]
+    pub fn wait(&mut self, shared: &Shared) {
+        self.forced_bytes = 0;
+        let is_granted = |Shared { net, ledger, .. }: &Shared| {
+            // The net role may copy the replies that it has yet to see.
+            let bytes = net.pressure.undelivered_bytes.load(Relaxed);
+            let backlog = net.pressure.output_bytes().min(ledger.used(Pool::Clients) + bytes);
+            decide(&ledger.usage(0, bytes), Demand::Committed { bytes, backlog }) != Decision::Wait
+        };
+        if !is_granted(shared) {
+            with_overseer(|core| pause(core, SMALL_OUTPUT_BYTES, is_granted));
+        }
+    }
+}
+
+fn has_room(bytes: usize) -> bool {
+    let in_core = |core: &mut Overseer| {
+        let usable = core.shared.ledger.pools().disconnect_above().saturating_sub(bytes as u64);
+        gauge::measure() <= usable || !gauge::exceeds(usable)
+    };
+    with_overseer(in_core).unwrap_or(true)
+}
+
+/// Whether a reply may allocate `bytes`, if necessary after the earlier ones have been sent.
+fn make_room(bytes: usize) -> bool {
+    let in_core = |core: &mut Overseer| {
+        let usable = core.shared.ledger.pools().disconnect_above().saturating_sub(bytes as u64);
+        if gauge::measure() <= usable {
+            return true;
+        }
+        gauge::purge();
+        pause(core, bytes, |Shared { net, .. }| {
+            let wanted = gauge::in_use().saturating_sub(usable) as usize;
+            let output = net.pressure.output_bytes();
+            // Buffers can be twice as large as their content.
+            output < SMALL_OUTPUT_BYTES || !(1..=2 * output).contains(&wanted)
+        });
+        !gauge::exceeds(usable)
+    };
+    with_overseer(in_core).unwrap_or(true)
+}
+
+/// Waits for the memory for `bytes`. The net roles disconnect slow clients before the timeout.
+fn pause(core: &mut Overseer, bytes: usize, is_over: impl Fn(&Shared) -> bool) {
+    let deadline = Instant::now() + Duration::from_millis(STALL_MS + SLOW_MS);
+    let _pause = Queued::new((), bytes, &core.shared.net.pressure.paused_bytes);
+    while !is_over(&core.shared) && Instant::now() < deadline {
+        core.run_other_roles();
+        thread::sleep(POLL_INTERVAL);
+    }
+}

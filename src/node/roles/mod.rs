@@ -1,0 +1,7 @@
+//! The three roles, and the cores that run them. No role imports another: they send each other
+//! work through mailboxes, and publish their status in shared atomics.
+
+pub mod apply;
+pub mod cores;
+pub mod net;
+pub mod raft;

@@ -1,0 +1,78 @@
+//! Message backpressure: holds the commands that may publish while other shards lag behind this
+//! one's [backlog](crate::node::shared::shards::shard_backlog), which would otherwise drop messages.
+//!
+//! Publishers wait while half of the backlog is unconfirmed. Their requests in flight, on all nodes
+//! of the shard together, may take another quarter.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use crate::engine::command::{CommandSpec, Forward, spec};
+use crate::node::roles::net::client::Client;
+use crate::node::roles::net::client::verdict::{Request, Verdict};
+use crate::node::roles::net::client::waits::{Cause, Waits};
+use crate::node::roles::net::env::Env;
+use crate::node::roles::net::pass::Pass;
+
+#[derive(Default)]
+pub(crate) struct Publishers {
+    /// There are other shards. It is read once per pass.
+    pub is_active: bool,
+    /// The size of the requests that it has let through since all were last answered.
+    in_flight_bytes: usize,
+    /// [`Pass::written_bytes`] before the last of them.
+    last_at: u64,
+}
+
+impl Publishers {
+    #[inline]
+    pub fn refresh(&mut self, env: &Env) {
+        self.is_active = env.shared.bus.publishing_nodes.load(Relaxed) > 0;
+    }
+
+    #[inline(never)]
+    pub fn check(
+        &mut self,
+        client: &Client,
+        request: Request<'_>,
+        (pass, waits): (&Pass, &Waits),
+        env: &Env,
+    ) -> Verdict {
+        let notifies = env.shared.bus.forwards_notifications.load(Relaxed);
+        let may_publish = |it: &CommandSpec| {
+            it.forward == Forward::Message || it.runs_script() || notifies && it.is_write()
+        };
+        let bytes = match &client.session.transaction {
+            None if may_publish(request.spec) && request.spec.changes(request.argv) => {
+                request.bytes
+            }
+            Some(queued)
+                if request.spec.forward == Forward::Exec
+                    && queued.commands.commands().any(|it| may_publish(spec(it.id))) =>
+            {
+                queued.commands.bytes()
+            }
+            _ => return Ok(()),
+        };
+        if waits.has_earlier(Cause::Messages) || !self.has_room(pass, env) {
+            return Err(Cause::Messages.into());
+        }
+        self.in_flight_bytes += bytes;
+        self.last_at = pass.written_bytes();
+        Ok(())
+    }
+
+    /// Nothing is confirmed during an outage or a stall, whose own rules apply instead.
+    pub fn has_room(&mut self, pass: &Pass, env: &Env) -> bool {
+        let (shared, unanswered) = (&*env.shared, pass.unanswered_write_bytes());
+        if unanswered == 0 || pass.written_bytes() - unanswered > self.last_at {
+            self.in_flight_bytes = 0;
+        }
+        let roles = shared.bus.publishing_nodes.load(Relaxed) * env.mailboxes.nets.len();
+        let bytes_max = shared.ledger.pools().shard_backlog();
+        4 * roles * self.in_flight_bytes <= bytes_max && !shared.bus.backlog.is_backed_up(bytes_max)
+            || roles == 0
+            || env.is_isolated()
+            || !env.is_serving()
+            || shared.long_script.is_busy()
+    }
+}

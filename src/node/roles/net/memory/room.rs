@@ -1,0 +1,318 @@
+//! Has a cache evict for large requests, through this role's
+//! [reservation](crate::engine::base::reservations).
+//!
+//! 1. While such a request arrives, the reservation covers its buffers. Reading pauses whenever
+//!    eviction falls behind.
+//! 2. Once it is complete, it waits for its turn, and for the room to run in.
+//! 3. The command that ends its turn goes just ahead of it into the same entry, so that no other
+//!    write can take the room.
+//!
+//! The reservation is proposed again until it is applied, which covers leader changes and
+//! snapshots. If eviction cannot make room, a request runs with its usual budget.
+
+use std::collections::HashMap;
+use std::sync::atomic::Ordering::Relaxed;
+
+use crate::base::limits::{BATCH_WRITTEN_BYTES_MAX, MEMORY_REPORT_MS};
+use crate::engine::base::error::CommandError;
+use crate::engine::base::reservations::{Holder, Readiness, Reservation};
+use crate::engine::command::demand::Demand;
+use crate::net::ring::Connection;
+use crate::node::memory::rule::timers::{EVICTION_MS, STALL_MS};
+use crate::node::memory::{Stage, gauge};
+use crate::node::roles::net::client::verdict::{Request, Verdict};
+use crate::node::roles::net::client::waits::{Cause, Hold, Reason, Waits};
+use crate::node::roles::net::client::{Client, Clients, PROGRESS_BYTES, Progress};
+use crate::node::roles::net::env::Env;
+use crate::node::roles::net::pass::{Pass, proposals};
+use crate::numbers::Millis;
+
+#[derive(Default)]
+pub(crate) struct Room {
+    /// The clients that hold or have announced a large request.
+    uploads: HashMap<Connection, Upload>,
+    turn: Option<Turn>,
+    last_number: u64,
+    /// The part of the reservation that is for uploads other than the turn's.
+    upload_bytes: usize,
+    /// The last proposal and its time, until nothing is wanted or reserved.
+    proposed: Option<(Reservation, Millis)>,
+    /// The request whose turn it is in the cluster.
+    first: Option<(Holder, Reservation)>,
+    /// When keys were last being evicted for a reservation, or a request had its turn.
+    busy_ms: Millis,
+}
+
+#[derive(Default)]
+struct Upload {
+    progress: Progress,
+    waiting_since_ms: Option<Millis>,
+}
+
+/// The complete request for which this role has asked.
+struct Turn {
+    connection: Connection,
+    size: Size,
+    reservation: Reservation,
+    readiness: Readiness,
+    deadline_ms: Millis,
+    /// Since when the keys are evicted.
+    evicted_ms: Option<Millis>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Size {
+    bytes: usize,
+    /// What this role allocates to submit the request.
+    copies: usize,
+}
+
+/// The checks.
+impl Room {
+    /// Decides whether the client may receive more of its request.
+    #[inline]
+    pub fn check_upload(&mut self, client: &Client, env: &Env) -> Result<(), Reason> {
+        if !is_large(client, env) {
+            return Ok(());
+        }
+        let upload = self.uploads.entry(client.connection).or_default();
+        let claimed = self.first.map_or(0, |(_, it)| it.growth + it.working) as usize;
+        if client.partial_argument.is_some() || is_free(next_bytes(client) + claimed, env) {
+            upload.waiting_since_ms = None;
+            return Ok(());
+        }
+        let since_ms = *upload.waiting_since_ms.get_or_insert(env.now.monotonic_ms);
+        let until_ms = self.busy_ms.clamp(since_ms, since_ms + EVICTION_MS) + STALL_MS;
+        if env.now.monotonic_ms < until_ms { Err(Cause::UploadRoom.into()) } else { Ok(()) }
+    }
+
+    /// Decides on a large command that is about to enter the pass.
+    pub fn check_command(
+        &mut self,
+        client: &Client,
+        request: Request<'_>,
+        waits: &Waits,
+        env: &Env,
+    ) -> Verdict {
+        let Request { spec, argv, bytes, .. } = request;
+        let size = Size { bytes, copies: 2 * (bytes - client.parse.long_bytes()) };
+        let demand = || spec.changes(argv).then(|| Demand::of_command(spec, &argv[1..]));
+        self.check(client.connection, size, demand, waits, env)
+    }
+
+    #[inline]
+    pub fn check_exec(&mut self, client: &Client, waits: &Waits, env: &Env) -> Verdict {
+        let Some(queued) = client.session.transaction.as_deref() else { return Ok(()) };
+        let bytes = queued.bytes();
+        if bytes < BATCH_WRITTEN_BYTES_MAX || queued.aborted || client.is_plain() {
+            return Ok(());
+        }
+        let size = Size { bytes, copies: bytes - queued.commands.attached_bytes() };
+        let demand = || queued.writes.then(|| Demand::of_transaction(queued.commands.commands()));
+        self.check(client.connection, size, demand, waits, env)
+    }
+
+    #[cold]
+    fn check(
+        &mut self,
+        connection: Connection,
+        size: Size,
+        demand: impl FnOnce() -> Option<Demand>,
+        waits: &Waits,
+        env: &Env,
+    ) -> Verdict {
+        self.turn.take_if(|it| it.connection == connection && it.size != size);
+        if let Some(turn) = self.turn.as_ref().filter(|it| it.connection == connection) {
+            return match turn.readiness {
+                Readiness::Evicting => Err(Cause::Room.into()),
+                Readiness::Ready => Ok(()),
+                Readiness::Short => check_unreserved(size.bytes, env),
+            };
+        }
+        let large = env.shared.apply.room.large_bytes();
+        let demand = large.and_then(|large| demand().filter(|it| it.growth + it.undo >= large));
+        let Some(demand) = demand else { return check_unreserved(size.bytes, env) };
+        if self.turn.is_some() || waits.has_earlier(Cause::RoomTurn) {
+            return Err(Cause::RoomTurn.into());
+        }
+        self.last_number += 1;
+        let reservation = Reservation {
+            // The copies are gone before the request runs.
+            input: (size.bytes + size.copies.saturating_sub(demand.working_bytes())) as u64,
+            request: self.last_number,
+            growth: demand.growth as u64,
+            working: demand.working_bytes() as u64,
+        };
+        let (readiness, deadline_ms) = (Readiness::Evicting, env.now.monotonic_ms + EVICTION_MS);
+        self.turn =
+            Some(Turn { connection, size, reservation, readiness, deadline_ms, evicted_ms: None });
+        Err(Cause::Room.into())
+    }
+
+    /// Whether the first client in the queue of [`Cause::Room`] or [`Cause::RoomTurn`] resumes.
+    pub fn is_due(&self, cause: Cause, env: &Env) -> bool {
+        let is_decided = |it: &Turn| cause == Cause::Room && it.readiness != Readiness::Evicting;
+        // In an outage, an earlier check holds or refuses the request.
+        self.turn.as_ref().is_none_or(is_decided) || !can_propose(env)
+    }
+}
+
+/// The reservation.
+impl Room {
+    /// Ends the client's turn, if it has one. Its request must be the next to enter the pass.
+    #[inline]
+    pub fn redeem(&mut self, client: &Client, pass: &mut Pass, env: &Env) {
+        if self.turn.take_if(|it| it.connection == client.connection).is_some() {
+            self.uploads.remove(&client.connection);
+            self.propose(pass, env);
+        }
+    }
+
+    /// Whether it needs [updates](Self::update). One of the applied reservations may be its own.
+    #[inline]
+    pub fn is_active(&self, env: &Env) -> bool {
+        env.shared.apply.room.has_reservations()
+            || self.turn.is_some()
+            || self.proposed.is_some()
+            || !self.uploads.is_empty()
+    }
+
+    /// Follows the clients and the applied state. Precondition: all clients are in the table.
+    #[cold]
+    pub fn update(&mut self, clients: &Clients, pass: &mut Pass, env: &Env) {
+        let now_ms = env.now.monotonic_ms;
+        let own =
+            Holder { member: env.shared.raft.member.load(Relaxed), stream: env.stream.into() };
+        let (applied, first, readiness) = {
+            let (all, readiness) = &*env.shared.apply.room.applied();
+            (all.of(own), all.first(), *readiness)
+        };
+        let id = |it: (Holder, Reservation)| (it.0, it.1.request);
+        let has_advanced = std::mem::replace(&mut self.first, first).map(id) != first.map(id);
+        if first.is_some() || applied.input > 0 && readiness == Readiness::Evicting {
+            self.busy_ms = now_ms;
+        }
+        self.turn.take_if(|turn| !clients.get(turn.connection).is_some_and(|it| turn.is_of(it)));
+        if let Some(turn) = &mut self.turn {
+            if has_advanced {
+                turn.deadline_ms = now_ms + EVICTION_MS;
+            }
+            let is_first = first.map(id) == Some((own, turn.reservation.request));
+            turn.follow(is_first.then_some(readiness), env);
+        }
+        self.measure_uploads(clients, env);
+        let wanted = self.wanted();
+        let (last, at_ms) = self.proposed.unwrap_or_default();
+        let is_overdue = now_ms >= at_ms + MEMORY_REPORT_MS;
+        if (wanted != last || wanted != applied && is_overdue) && can_propose(env) {
+            self.propose(pass, env);
+        } else if [wanted, last, applied] == [Reservation::default(); 3] {
+            self.proposed = None;
+        }
+    }
+
+    fn measure_uploads(&mut self, clients: &Clients, env: &Env) {
+        let (mut held, mut next) = (0, 0);
+        self.uploads.retain(|&connection, upload| {
+            let Some(client) = clients.get(connection) else { return false };
+            let position = ((client.request_bytes() / PROGRESS_BYTES) as u64, 0);
+            let is_kept = is_large(client, env)
+                && (upload.progress.stalled_ms(position, env.now.monotonic_ms) < STALL_MS
+                    || matches!(client.hold(), Hold::Queued(_)));
+            if is_kept && self.turn.as_ref().is_none_or(|it| it.connection != connection) {
+                (held, next) = (held + held_bytes(client), next.max(next_bytes(client)));
+            }
+            is_kept
+        });
+        let bytes = if self.turn.is_some() { held } else { held + next };
+        // Each change takes a log entry.
+        let step = env.shared.apply.room.large_bytes().unwrap_or(1);
+        self.upload_bytes = bytes.next_multiple_of(step).min(2 * env.cache_request_bytes());
+    }
+
+    fn wanted(&self) -> Reservation {
+        let of_turn = self.turn.as_ref().map(|it| it.reservation).unwrap_or_default();
+        Reservation { input: of_turn.input + self.upload_bytes as u64, ..of_turn }
+    }
+
+    fn propose(&mut self, pass: &mut Pass, env: &Env) {
+        self.proposed = Some((self.wanted(), env.now.monotonic_ms));
+        proposals::reserve(self.wanted(), pass, env);
+    }
+}
+
+impl Turn {
+    /// Whether the client still has the request, and waits only for the cluster.
+    fn is_of(&self, client: &Client) -> bool {
+        matches!(client.hold(), Hold::Queued(_) | Hold::PreReplication | Hold::Barrier)
+            && client.request_bytes() >= self.size.bytes
+    }
+
+    /// `applied` is `None` while it is not the first in the cluster.
+    fn follow(&mut self, applied: Option<Readiness>, env: &Env) {
+        let now_ms = env.now.monotonic_ms;
+        let is_short = env.shared.apply.is_any_voter_short.load(Relaxed);
+        self.readiness = match applied {
+            // Other writes do not take the room back, but a voter that is short of memory does.
+            Some(applied)
+                if self.readiness == Readiness::Ready
+                    && (applied == Readiness::Ready || !is_short) =>
+            {
+                Readiness::Ready
+            }
+            Some(Readiness::Ready)
+                if now_ms >= *self.evicted_ms.get_or_insert(now_ms) + STALL_MS
+                    || is_free(self.size.copies.max(self.reservation.working as usize), env) =>
+            {
+                Readiness::Ready
+            }
+            Some(Readiness::Short) => Readiness::Short,
+            _ if now_ms >= self.deadline_ms => Readiness::Short,
+            _ => Readiness::Evicting,
+        };
+    }
+}
+
+/// Only reserved room justifies a request beyond `client-query-buffer-limit`.
+fn check_unreserved(bytes: usize, env: &Env) -> Verdict {
+    let is_extended = env.request_bytes_max() > env.settings.client_query_buffer_limit;
+    match is_extended && bytes > env.settings.client_query_buffer_limit {
+        true => Err(CommandError::OverBudget.into()),
+        false => Ok(()),
+    }
+}
+
+fn can_propose(env: &Env) -> bool {
+    env.is_serving()
+        && env.leaderless_ms.is_none()
+        && !env.shared.raft.is_stale.load(Relaxed)
+        && !env.shared.apply.waits_for_memory.load(Relaxed)
+        && !env.shared.long_script.is_refusing()
+}
+
+/// Nothing is evicted for a request that is going to be cut off.
+#[inline]
+fn is_large(client: &Client, env: &Env) -> bool {
+    env.shared.apply.room.large_bytes().is_some_and(|large| {
+        let bytes = held_bytes(client) + client.missing_bytes();
+        bytes >= large && bytes <= env.request_bytes_max()
+    })
+}
+
+#[inline]
+fn held_bytes(client: &Client) -> usize {
+    let unfilled = client.partial_argument.as_ref().map_or(0, |it| it.capacity() - it.bytes());
+    client.request_bytes() + unfilled
+}
+
+/// What the client may allocate next: its argument, and a copy of a buffer that has to grow.
+fn next_bytes(client: &Client) -> usize {
+    let attached = client.session.transaction.as_ref().map_or(0, |it| it.commands.attached_bytes());
+    client.missing_bytes() + client.input.len() + client.session.queued_bytes() - attached
+}
+
+fn is_free(bytes: usize, env: &Env) -> bool {
+    let pools = env.shared.ledger.pools();
+    let fits = || Stage::of(pools, gauge::in_use() + bytes as u64, u64::MAX) < Stage::Short;
+    fits() || gauge::purge() && fits()
+}

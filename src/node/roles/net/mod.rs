@@ -1,0 +1,496 @@
+//! The net role: serves the client connections of one core.
+//!
+//! It parses requests, batches the commands of all its clients into a *pass*, submits the pass to
+//! the raft and apply roles, and sends each client its replies in request order. Start reading at
+//! `stages::request`, which follows one request.
+//!
+//! [`NetRole`] owns the components listed in its fields, which never call the role. Each folder
+//! imports only those listed before it:
+//!
+//! 1. `upstream`: the requests that a plain client has on other shards.
+//! 2. `client`: the client table, each client's state, and its waits.
+//! 3. `pass`: the batch that is being filled, and its replies.
+//! 4. `features`: Pub/Sub, tracking, MONITOR, users and so on.
+//! 5. `memory`: the limits on clients' input and output.
+//! 6. `forwarding`: runs the commands of plain clients on the shards that own their keys.
+//! 7. `gate`: the checks, which decide whether a request runs, waits or is refused.
+//! 8. `stages`: the role's own methods, which act on those verdicts and on the replies.
+//!
+//! The role stops parsing a client while it waits for another role, while it has too many unread
+//! replies (output backpressure), or while a check makes it wait. The client is then *on hold*: its
+//! input goes to a `backlog`, and `read_ahead` decides when to stop reading.
+
+mod client;
+mod env;
+mod features;
+mod forwarding;
+mod gate;
+mod memory;
+mod pass;
+mod stages;
+#[cfg(test)]
+mod tests;
+mod upstream;
+
+use std::sync::Arc;
+
+use crate::net::ring::{Connection, Ring};
+use crate::node::commands;
+use crate::node::shared::Shared;
+use crate::node::shared::mail::node_message::NodeMessage;
+use crate::node::shared::mail::survey::Survey;
+use crate::node::shared::mail::{Move, ToNet};
+use crate::node::shared::session::{ListenerKind, Session};
+use crate::node::shared::settings::Live;
+use crate::numbers::{MemberId, Millis, Stream};
+use crate::raft::Now;
+use crate::shard::Shard;
+
+use self::client::waits::{Cause, Recheck, Waits};
+use self::client::{Client, Clients};
+use self::env::Env;
+use self::features::access::HttpGuard;
+use self::features::blocked::BlockedClients;
+use self::features::cleanup::SessionCleanup;
+use self::features::command_stats::CommandStats;
+use self::features::confirmations::Confirmations;
+use self::features::drain::Drain;
+use self::features::maintenance::MaintenanceNotices;
+use self::features::migrate_command::MigrateCommands;
+use self::features::monitor::Monitor;
+use self::features::node_messages::{self, Resender};
+use self::features::reserve::Reserve;
+use self::features::surveys::{self, Surveys};
+use self::features::users::Users;
+use self::features::{pubsub, replicas, sentinel, tracking};
+use self::forwarding::Forwarding;
+use self::gate::Gate;
+use self::memory::attachments::Attachments;
+use self::memory::buffers::BufferLimits;
+use self::memory::fan_out::{self, FanOut};
+use self::memory::grants::Grants;
+use self::memory::pool::{ADMITTED_BYTES_MIN, ClientMemory, ClientsPool, Scratch};
+use self::memory::read_ahead::ReadAhead;
+use self::memory::sealing::Sealing;
+use self::pass::{Pass, proposals};
+use self::stages::pattern_deletes::PatternDeletes;
+
+pub use self::env::Mailboxes;
+
+pub struct NetRole {
+    env: Env,
+    inbox: flume::Receiver<ToNet>,
+    /// A message whose fan-out is not complete. Later messages wait for it.
+    unfinished: Option<Box<ToNet>>,
+    clients: Clients,
+    waits: Waits,
+    gate: Gate,
+    pass: Pass,
+
+    users: Users,
+    confirmations: Confirmations,
+    reserve: Reserve,
+    http_guard: HttpGuard,
+    buffers: BufferLimits,
+    pool: ClientsPool,
+    grants: Grants,
+    read_ahead: ReadAhead,
+    sealing: Sealing,
+    fan_out: FanOut,
+    attachments: Attachments,
+    blocked: BlockedClients,
+    forwarding: Option<Box<Forwarding>>,
+    monitor: Monitor,
+    stats: CommandStats,
+    surveys: Surveys,
+    migrate: MigrateCommands,
+    deletes: PatternDeletes,
+    cleanup: SessionCleanup,
+    drain: Drain,
+    maintenance: MaintenanceNotices,
+    resender: Resender,
+    scratch: Scratch,
+    /// The net role that gets the next accepted connection.
+    next_net: usize,
+}
+
+impl NetRole {
+    pub fn new(
+        stream: Stream,
+        inbox: flume::Receiver<ToNet>,
+        mailboxes: Mailboxes,
+        shared: Arc<Shared>,
+        settings: Live,
+        now: Now,
+    ) -> Self {
+        let env = Env {
+            stream,
+            mailboxes,
+            shared,
+            settings,
+            now,
+            leaderless_ms: None,
+            current_until_ms: 0,
+            holds_until_ms: Millis::MAX,
+        };
+        let role = Self {
+            inbox,
+            unfinished: None,
+            clients: Clients::default(),
+            waits: Waits::default(),
+            gate: Gate::default(),
+            pass: Pass::new(),
+            users: Users::new(&env),
+            confirmations: Confirmations::default(),
+            reserve: Reserve::default(),
+            http_guard: HttpGuard::default(),
+            buffers: BufferLimits::new(&env),
+            pool: ClientsPool::new(&env),
+            grants: Grants::default(),
+            read_ahead: ReadAhead::default(),
+            sealing: Sealing::default(),
+            fan_out: FanOut::default(),
+            attachments: Attachments::default(),
+            blocked: BlockedClients::default(),
+            forwarding: None,
+            monitor: Monitor::new(&env),
+            stats: CommandStats::new(&env),
+            surveys: Surveys::default(),
+            migrate: MigrateCommands::default(),
+            deletes: PatternDeletes::default(),
+            cleanup: SessionCleanup::default(),
+            drain: Drain::default(),
+            maintenance: MaintenanceNotices::default(),
+            resender: Resender::default(),
+            scratch: Scratch::default(),
+            next_net: 0,
+            env,
+        };
+        tracking::report_table_limit(&role.env);
+        role
+    }
+
+    /// Runs after the ring's events have filled the pass. Returns whether there was any work.
+    pub fn turn(&mut self, ring: &mut Ring) -> bool {
+        self.buffers.sweep_if_due(ring, &mut self.clients, self.stats.counts(), &self.env);
+        if !self.reserve.is_empty() {
+            self.reserve.sweep(ring, &mut self.clients, &self.env);
+        }
+        self.stats.sample_rates(&self.env);
+        self.resume_due(ring);
+        self.cleanup.propose(&mut self.pass, &self.env);
+        self.users.propose_seed(&mut self.pass, &self.env);
+        self.users.check_logins(ring, &mut self.clients, &self.env);
+        let mut worked = self.forwarding.is_some() && self.forward(ring);
+        worked |= self.pass.submit(&self.env);
+        worked |= self.handle_messages(ring);
+        if self.grants.is_active() {
+            worked |= self.resume_granted(ring);
+        }
+        if self.deletes.has_waiting() {
+            self.propose_delete_steps(ring);
+        }
+        if !self.surveys.is_empty() {
+            worked |= self.finish_surveys(ring);
+        }
+        if !self.confirmations.is_empty() {
+            worked |= self.finish_confirmations(ring);
+        }
+        if self.pass.has_lost_client_news {
+            let Self { resender, clients, monitor, pass, env, .. } = self;
+            resender.resend_if_due(clients, monitor, pass, env);
+        }
+        if self.gate.room.is_active(&self.env) {
+            self.gate.room.update(&self.clients, &mut self.pass, &self.env);
+        }
+        self.recheck(ring, Recheck::AfterMessages);
+        worked |= self.forwarding.is_some() && self.forward(ring);
+        self.monitor.renew_if_due(&self.clients, &mut self.surveys, &mut self.pass, &self.env);
+        self.monitor.broadcast(&self.clients, &mut self.pass, &self.env);
+        self.cleanup.propose(&mut self.pass, &self.env);
+        self.blocked.return_undelivered(&mut self.pass, &self.env);
+        // Clients that the messages resumed may have started a new pass.
+        worked |= self.pass.submit(&self.env);
+        if self.drain.is_stopping()
+            && !self.forwarding.as_ref().is_some_and(|it| it.has_inbound_links())
+        {
+            let is_committed = self.pass.in_flight_bytes() == 0
+                && self.cleanup.is_empty()
+                && self.blocked.is_empty();
+            self.drain.report_if_done(is_committed, &self.clients, &self.env);
+        }
+        self.gate.outage.end_refusals(ring, &mut self.clients);
+        if self.pool.is_check_due(&self.env) {
+            self.memory().check(ring);
+            self.sealing = Sealing::now(&self.env);
+        } else if self.pool.window.bytes().is_some() {
+            // Clients or the apply role may be waiting for what has just been freed.
+            self.memory().update_charge(ring);
+        }
+        worked || self.waits.has(Cause::Yield)
+    }
+
+    /// Whether it has, or waits for, work that no message or request announces.
+    #[inline]
+    pub(crate) fn is_polling(&self) -> bool {
+        !self.pass.is_empty()
+            || self.unfinished.is_some()
+            || self.waits.needs_polling(self.gate.pause.is_active())
+            || !self.cleanup.is_empty()
+            || !self.surveys.is_empty()
+            || self.deletes.has_waiting()
+            || self.forwarding.as_ref().is_some_and(|it| it.is_due)
+            || self.drain.is_stopping()
+    }
+
+    /// Whether clients wait for the end of a batch, memory or a retry, which no message announces.
+    #[inline]
+    pub(crate) fn has_waiting_clients(&self) -> bool {
+        self.waits.needs_ticks()
+            || !self.confirmations.is_empty()
+            || self.grants.is_active()
+            || self.unfinished.is_some()
+            || self.forwarding.as_ref().is_some_and(|it| it.has_waiting_clients())
+    }
+
+    pub fn set_now(&mut self, now: Now) {
+        self.env.now = now;
+        self.env.current_until_ms = self.users.current_until_ms(&self.env);
+        self.fan_out.credit.begin_pass();
+        self.refresh_settings();
+        self.refresh_monitor_and_pause();
+        self.gate.script_reads.refresh(&self.env);
+        self.gate.throttle.refresh(&self.pass, &self.env);
+        self.gate.publishers.refresh(&self.env);
+    }
+
+    /// Returns whether there was any work.
+    #[inline]
+    fn handle_messages(&mut self, ring: &mut Ring) -> bool {
+        let mut worked = false;
+        if let Some(message) = self.unfinished.take() {
+            self.on_pushes(ring, *message);
+            worked = !self.fan_out.credit.is_waiting();
+        }
+        // Later messages wait for the next turn, or a steady stream would keep the sockets waiting.
+        for _ in 0..self.inbox.len() {
+            if self.unfinished.is_some() {
+                break;
+            }
+            let Ok(message) = self.inbox.try_recv() else { break };
+            worked = true;
+            self.on_message(ring, message);
+            self.check_growth(ring);
+        }
+        worked
+    }
+
+    /// Handles a message that may add to the output of many clients, as far as there is credit.
+    #[inline(never)]
+    fn on_pushes(&mut self, ring: &mut Ring, message: ToNet) {
+        let Self { pool, clients, pass, monitor, scratch, env, .. } = self;
+        let mut memory = ClientMemory { pool, clients, pass, monitor, scratch, env };
+        if !self.fan_out.advance(&mut memory, ring, &message) {
+            self.unfinished = Some(Box::new(message));
+            return;
+        }
+        let before = fan_out::usage(ring);
+        match message {
+            ToNet::Replies(mut replies) => {
+                (replies.published, replies.pending.defers_pushes) = (None, true);
+                self.deliver(ring, *replies);
+            }
+            ToNet::Monitored(it) => self.deliver_monitored(ring, &it.lines, |it| it.monitors),
+            ToNet::Invalidations(it) => tracking::deliver(ring, &it.content, clients, pass, env),
+            ToNet::FromNode(from, it) => self.on_node_message(ring, from, &it.content),
+            _ => {}
+        }
+        self.fan_out.credit.pay(before, ring);
+    }
+
+    #[inline]
+    fn on_message(&mut self, ring: &mut Ring, message: ToNet) {
+        let Self { env, clients, pass, .. } = self;
+        match message {
+            ToNet::Replies(it) if it.published.is_none() => self.deliver(ring, *it),
+            ToNet::Replies(_) | ToNet::Published(_) | ToNet::Invalidations(_) => {
+                self.on_pushes(ring, message)
+            }
+            ToNet::Monitored(_) | ToNet::FromNode(..) => self.on_pushes(ring, message),
+            ToNet::Aborted(pending, reason) => self.on_aborted(ring, *pending, reason),
+            ToNet::Leaderless(clock_ms) => self.on_leaderless(ring, clock_ms),
+            ToNet::Served(all) => {
+                all.into_iter().for_each(|it| self.on_unblocked(ring, it.0, it.1))
+            }
+            ToNet::SharedReply(connection, reply) => self.write_shared(ring, connection, reply),
+            ToNet::Notable(notable) => self.stats.log_notable(notable, clients, env),
+            ToNet::ScriptLines(lines) => self.on_script_lines(ring, Connection::NONE, &lines),
+            ToNet::ScriptLinesOf(client, lines) => self.on_script_lines(ring, client, &lines),
+            ToNet::ScriptsRan(scripts) => self.on_scripts_ran(ring, scripts),
+            ToNet::ScriptDenials(denials) => self.users.log_script_denials(denials, clients, env),
+            ToNet::Users(acl) => self.users.replace(ring, acl, clients, env),
+            ToNet::Shard(shard) => self.on_shard_changed(ring, shard),
+            ToNet::Replica(connection, message) => {
+                replicas::feed(ring, connection, message, clients, env);
+            }
+            ToNet::RedirectBroken(connection) => {
+                tracking::on_redirect_broken(ring, connection, clients, env);
+            }
+            ToNet::Undelivered(elements) => {
+                // The elements must be back before their clients' next commands run.
+                self.blocked.add_undelivered(elements);
+                self.blocked.return_undelivered(pass, env);
+            }
+            ToNet::Compress(units) => proposals::compress(&units, pass, env),
+            ToNet::Import(units) => proposals::import(&units, pass, env),
+            ToNet::OfferSettings => proposals::seed_settings(pass, env),
+            ToNet::Hotkeys(arguments) => proposals::exchange_hotkeys(&arguments, pass, env),
+            ToNet::WithdrawPressure(member) => proposals::withdraw_pressure(member, pass, env),
+            ToNet::ReportMemory(report) => proposals::report_memory(report, pass, env),
+            ToNet::Evict { index, victims } => proposals::evict(index, &victims, pass, env),
+            ToNet::Answer { connection, reply } => self.answer(ring, connection, &reply),
+            ToNet::Report { connection, raft, engine } => {
+                self.finish_wait(ring, connection, |wait, session, view, reply| {
+                    commands::finish_report(wait, &raft, &engine, session, view, reply);
+                });
+            }
+            ToNet::Migrated { connection, sent } => {
+                let client = clients.get_mut(connection);
+                if let Some(reply) = self.migrate.on_sent(client, sent, pass) {
+                    self.answer(ring, connection, &reply);
+                }
+            }
+            ToNet::LeaderMoved { former, leader } => {
+                sentinel::publish_switch(ring, &former, &leader, clients, env);
+            }
+            ToNet::Accepted(socket) => self.adopt(ring, socket, ListenerKind::Data),
+            ToNet::OwnThread(socket) => self.adopt_own_thread(ring, socket),
+            ToNet::Survey { id, survey } => self.on_survey(ring, id, &survey),
+            ToNet::Surveyed(id, response) => self.surveys.on_local_response(id, *response),
+            ToNet::NodeMessagesMissed => self.on_node_messages_missed(ring),
+            ToNet::ReportSubscriptions => pubsub::report_if_any(clients, pass, env),
+            ToNet::DropSubscribers(members) => pubsub::drop_members(&members, pass, env),
+            ToNet::HandedOut(connection) => self.on_pre_replicated(ring, connection),
+            ToNet::Move(request) => self.move_clients(ring, request),
+            ToNet::Stop => self.stop(ring),
+        }
+    }
+
+    #[cold]
+    fn on_node_message(&mut self, ring: &mut Ring, from: MemberId, bytes: &[u8]) {
+        let Self { env, clients, pass, .. } = self;
+        match NodeMessage::decode(bytes) {
+            Some(NodeMessage::Survey(id, survey)) => {
+                if survey == Survey::Monitor {
+                    self.monitor.add_watcher(from, env);
+                }
+                let response = surveys::run(ring, &survey, clients, env);
+                surveys::respond((from, id), response, pass, env);
+                self.refresh_monitor_and_pause();
+            }
+            Some(NodeMessage::Response { id, response, nets }) => {
+                nets.into_iter().for_each(|it| self.confirmations.on_response(from, id, it, env));
+                self.surveys.on_response((from, id), response, nets);
+            }
+            Some(NodeMessage::Invalidate { tracker, target, keys })
+                if target.stream == env.stream =>
+            {
+                if !tracking::deliver_forwarded(ring, target, keys.as_deref(), clients, env) {
+                    node_messages::send(&NodeMessage::RedirectBroken(tracker), &[from], pass, env);
+                }
+            }
+            Some(NodeMessage::RedirectBroken(tracker)) if tracker.stream == env.stream => {
+                let connection = Connection::from_bits(tracker.connection);
+                tracking::on_redirect_broken(ring, connection, clients, env);
+            }
+            Some(NodeMessage::Monitored(lines)) => {
+                self.deliver_monitored(ring, &lines, |it| it.monitors_cluster);
+            }
+            Some(NodeMessage::Invalidate { .. } | NodeMessage::RedirectBroken(_)) => {}
+            None => log::debug!("ignoring an unknown RAFT.SEND message from member {from}"),
+        }
+    }
+
+    /// This node has missed messages that were addressed to it.
+    #[cold]
+    fn on_node_messages_missed(&mut self, ring: &mut Ring) {
+        tracking::flush_targets(ring, &mut self.clients, &self.env);
+        self.deliver_monitored(ring, &[], |it| it.monitors_cluster);
+    }
+
+    #[cold]
+    fn on_script_lines(&mut self, ring: &mut Ring, connection: Connection, lines: &[u8]) {
+        forwarding::hosting::send_script_lines(ring, self.clients.get(connection), lines);
+        self.monitor.record_script_lines(connection, lines);
+    }
+
+    #[cold]
+    fn on_scripts_ran(&mut self, ring: &mut Ring, scripts: Vec<(Connection, Vec<u8>)>) {
+        for (connection, lines) in scripts {
+            let client = self.clients.get(connection);
+            if !lines.is_empty() {
+                forwarding::hosting::send_script_lines(ring, client, &lines);
+            }
+            self.monitor.record_script(connection, client, &lines);
+        }
+    }
+
+    fn deliver_monitored(&mut self, ring: &mut Ring, lines: &[u8], wants: fn(&Session) -> bool) {
+        fan_out::deliver_monitored(&mut self.memory(), ring, lines, wants);
+    }
+
+    #[cold]
+    fn move_clients(&mut self, ring: &mut Ring, request: Box<Move>) {
+        self.gate.sharding.begin_leaving();
+        self.maintenance.notify_all(ring, request, &mut self.clients, &self.env);
+    }
+
+    #[cold]
+    fn on_shard_changed(&mut self, ring: &mut Ring, shard: Arc<Shard>) {
+        Forwarding::update(&mut self.forwarding, &shard, &self.env);
+        let Self { gate: Gate { sharding, .. }, clients, pass, env, .. } = self;
+        let has_just_left = shard.has_left() && !sharding.has_left();
+        if sharding.update(shard, pass, env) {
+            sharding.end_moved_subscriptions(ring, clients, pass, env);
+        }
+        if has_just_left {
+            self.close_clients(ring, |it| it.is_plain() || !it.session.subscriptions.is_empty());
+        }
+        self.resume_settled(ring);
+    }
+
+    #[inline]
+    fn memory(&mut self) -> ClientMemory<'_> {
+        let Self { pool, clients, pass, monitor, scratch, env, .. } = self;
+        ClientMemory { pool, clients, pass, monitor, scratch, env }
+    }
+
+    /// [`ClientMemory::check_growth`], without the cost of [`Self::memory`] in the usual case.
+    #[inline]
+    fn check_growth(&mut self, ring: &mut Ring) {
+        if self.pool.has_grown(ring, &self.clients) {
+            self.memory().check_growth(ring);
+        }
+    }
+
+    /// [Admits](ClientMemory::admit) an allocation, unless it is small.
+    #[inline]
+    fn admit_bytes(&mut self, ring: &mut Ring, client: &mut Client, bytes: usize) -> bool {
+        bytes < ADMITTED_BYTES_MIN || self.memory().admit(ring, client, bytes)
+    }
+
+    fn refresh_settings(&mut self) {
+        if self.env.settings.refresh() {
+            self.stats.on_settings_changed(&self.env);
+            self.buffers.on_settings_changed(&self.env);
+            self.users.on_settings_changed(&self.env);
+            tracking::report_table_limit(&self.env);
+        }
+    }
+
+    /// Caches the node-wide MONITOR and CLIENT PAUSE state, which every command checks.
+    fn refresh_monitor_and_pause(&mut self) {
+        self.monitor.refresh(&self.env);
+        self.gate.pause.refresh(&self.env);
+    }
+}

@@ -1,0 +1,232 @@
+//! The way of a request through the role, from top to bottom. For a SET:
+//!
+//! 1. [`NetRole::on_received`] gets its bytes, and `input` keeps whatever cannot be parsed yet.
+//! 2. [`NetRole::parse`] finds its arguments. If it has to wait, the client is put on hold here.
+//! 3. [`NetRole::serve`] asks the gate, and [`NetRole::run`] adds the command to the pass.
+//! 4. [`NetRole::turn`] submits the pass to the raft and apply roles.
+//! 5. [`NetRole::deliver`] gets the pass back, and sends each client its part of the replies.
+//!
+//! `argv` is a whole command, starting with its name, and `bytes` is its size on the wire.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use smallvec::SmallVec;
+
+use crate::engine::command::{lookup, spec};
+use crate::net::resp::{Arguments, Limits, Parsed, parse};
+use crate::net::ring::{Connection, Ring};
+use crate::node::roles::net::NetRole;
+use crate::node::roles::net::client::verdict::{Halt, Request};
+use crate::node::roles::net::client::waits::Reason;
+use crate::node::roles::net::client::{Client, Closing};
+use crate::node::roles::net::gate::{self, Action};
+use crate::node::roles::net::memory::pool::ADMITTED_BYTES_MIN;
+use crate::node::roles::net::memory::sealing;
+use crate::node::shared::session::{ListenerKind, ReplyMode};
+
+impl NetRole {
+    pub fn on_received(&mut self, ring: &mut Ring, connection: Connection, bytes: &[u8]) {
+        let Some(mut client) = self.clients.take(connection) else {
+            if self.is_link(connection) {
+                self.on_link_received(ring, connection, bytes);
+            }
+            return;
+        };
+        client.session.active_at_ms = self.env.now.monotonic_ms;
+        self.env.shared.clients.input_bytes.fetch_add(bytes.len() as u64, Relaxed);
+        client.session.totals.received_bytes += bytes.len() as u64;
+        if !client.has_sent {
+            self.on_first_bytes(ring, &mut client, bytes);
+        }
+        self.maintenance.on_request(ring, &mut client, &self.env);
+        // Bytes that follow the last accepted command are dropped.
+        if client.closing == Closing::No {
+            self.receive(ring, &mut client, bytes);
+        }
+        if client.receive_buffer.is_due(client.session.totals.received_bytes) {
+            self.grow_receive_buffer(ring, &mut client);
+        }
+        self.clients.put_back(client);
+        self.check_growth(ring);
+    }
+
+    /// Runs the commands at the start of `input`. Returns the number of bytes consumed.
+    pub(super) fn parse(&mut self, ring: &mut Ring, client: &mut Client, input: &[u8]) -> usize {
+        let mut found = std::mem::take(&mut self.scratch.argv);
+        let (mut consumed, seals) = (0, self.sealing.prepare(ring, client));
+        while client.may_parse() && consumed < input.len() {
+            match self.parse_one(ring, client, &input[consumed..], &mut found) {
+                Ok(Some(bytes)) => consumed += bytes,
+                Ok(None) => break,
+                Err(reason) => self.waits.park(client, reason, &self.env),
+            }
+        }
+        if seals {
+            sealing::seal(client, &mut self.pass);
+        }
+        found.drop_long();
+        self.scratch.argv = found;
+        consumed
+    }
+
+    /// Returns the number of bytes consumed, or `None` if the request is incomplete.
+    #[inline(always)]
+    fn parse_one(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        input: &[u8],
+        found: &mut Arguments,
+    ) -> Result<Option<usize>, Reason> {
+        gate::check_client(client, &self.pass, &self.waits, &self.env)?;
+        let limits = Limits::new(self.env.settings.proto_max_bulk_len, client.authentication());
+        let bytes = match parse(input, &limits, &mut client.parse, found) {
+            Ok(Parsed::Request { consumed }) => consumed,
+            Ok(Parsed::Empty { consumed }) => {
+                client.numbering.iter_mut().for_each(|it| it.acknowledge());
+                return Ok(Some(consumed));
+            }
+            Ok(Parsed::Incomplete) => return Ok(None),
+            Err(error) => {
+                self.reply(ring, client, |reply| reply.error_text(&format!("ERR {error}")));
+                client.close_after_replies(ring);
+                return Ok(Some(input.len()));
+            }
+        };
+        let replies = client.session.replies;
+        if replies != ReplyMode::On {
+            gate::advance_reply_mode(client)?;
+        }
+        let mut argv = SmallVec::new();
+        found.fill(input, &mut argv);
+        let has_attachments = client.parse.has_long();
+        let dispatched = match has_attachments {
+            true => self.dispatch_with_attachments(ring, client, &argv, bytes),
+            false => self.dispatch(ring, client, &argv, bytes),
+        };
+        if let Err(reason) = dispatched {
+            if replies == ReplyMode::SkipNext {
+                // The command is parsed again, and its reply must still be skipped.
+                client.session.replies = replies;
+            }
+            return Err(reason);
+        }
+        if client.session.tracking.is_some() {
+            client.session.end_caching(argv[0]);
+        }
+        if has_attachments {
+            client.parse.drop_long();
+        }
+        client.requests += 1;
+        Ok(Some(bytes))
+    }
+
+    /// Precondition: `argv` is not empty.
+    pub(super) fn dispatch(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        argv: &[&[u8]],
+        bytes: usize,
+    ) -> Result<(), Reason> {
+        if client.session.face == ListenerKind::Discovery {
+            if self.admit_request(ring, client, argv, bytes) {
+                self.run_discovery(ring, client, argv);
+            }
+            return Ok(());
+        }
+        if !self.env.settings.renames.is_empty() {
+            return self.dispatch_renamed(ring, client, argv, bytes);
+        }
+        self.serve(ring, client, argv, bytes)
+    }
+
+    /// Looks a command up by its original name, and acts on the gate's verdict.
+    #[inline(always)]
+    pub(super) fn serve(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        argv: &[&[u8]],
+        bytes: usize,
+    ) -> Result<(), Reason> {
+        let Some(id) = lookup(argv[0]) else {
+            return self.dispatch_unknown(ring, client, argv, bytes);
+        };
+        let request = Request { id, spec: spec(id), argv, bytes };
+        if bytes >= ADMITTED_BYTES_MIN {
+            return self.serve_large(ring, client, request);
+        }
+        let Self { gate, pass, forwarding, waits, users, pool, drain, env, .. } = self;
+        let context = gate::Context { ring, pass, forwarding, waits, users, pool, drain, env };
+        match gate.decide(client, request, context) {
+            Ok(action) => self.run(ring, client, request, action),
+            Err(Halt::Wait(reason)) => return Err(reason),
+            Err(Halt::Refuse(refusal)) => self.refuse(ring, client, request, refusal),
+        }
+        Ok(())
+    }
+
+    /// The rest of [`Self::serve`] for a request whose copies need memory first.
+    #[cold]
+    #[inline(never)]
+    fn serve_large(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        request: Request<'_>,
+    ) -> Result<(), Reason> {
+        let Self { gate, pass, forwarding, waits, users, pool, drain, env, .. } = self;
+        let context = gate::Context { ring, pass, forwarding, waits, users, pool, drain, env };
+        match gate.decide_large(client, request, context) {
+            Ok(action) if self.admit_request(ring, client, request.argv, request.bytes) => {
+                self.gate.room.redeem(client, &mut self.pass, &self.env);
+                self.run(ring, client, request, action);
+            }
+            // The client has been disconnected.
+            Ok(_) => {}
+            Err(Halt::Wait(reason)) => return Err(reason),
+            Err(Halt::Refuse(refusal)) => self.refuse(ring, client, request, refusal),
+        }
+        client.is_pre_replicated = false;
+        Ok(())
+    }
+
+    /// The point of no return: the request is never parsed again.
+    #[inline(always)]
+    fn run(&mut self, ring: &mut Ring, client: &mut Client, request: Request<'_>, action: Action) {
+        match action {
+            Action::Submit => self.pass.add_command(client, request, &self.env),
+            Action::SubmitAsRead => self.pass.add_script_read(client, request, &self.env),
+            Action::ChangeUsers => self.submit_user_change(client, request),
+            Action::Queue => self.queue(ring, client, request),
+            Action::Session(command) => self.run_session_command(ring, client, request, command),
+            Action::Local(command) => self.run_local(ring, client, request, command),
+            Action::Kill { has_killed } => {
+                return self.answer_kill(ring, client, request, has_killed);
+            }
+            // Its remote session counts it in the statistics.
+            Action::Forward { plan, added_bytes } => {
+                return self.run_forwarded(ring, client, request, plan, added_bytes);
+            }
+        }
+        self.note_command(client, request, matches!(action, Action::Queue));
+        self.stats.log_if_large(request.bytes, &client.session, request.argv, &self.env);
+        self.pass.count_processed();
+    }
+
+    /// Records a command in its session, and reports it to monitors.
+    #[inline(always)]
+    pub(super) fn note_command(
+        &mut self,
+        client: &mut Client,
+        request: Request<'_>,
+        is_queued: bool,
+    ) {
+        if self.monitor.is_active() && !is_queued && client.remote.is_none() {
+            self.monitor.record(client, request.spec, request.argv, &self.env);
+        }
+        client.session.last_command = Some(request.id);
+        client.session.commands += 1;
+    }
+}

@@ -1,0 +1,308 @@
+//! Tests of a net role, with the test standing in for the raft and apply roles.
+
+use std::net::{TcpListener, TcpStream};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use crate::base::limits::TICK_MS;
+use crate::config::Settings;
+use crate::engine::state::sessions::notes::Address;
+use crate::level::Level;
+use crate::net::ring::OwnedRing;
+use crate::node::memory::Ledger;
+use crate::node::shared::mail::{Mailbox, Pending, ToApply, ToRaft};
+use crate::node::shared::session::ReplyMode;
+use crate::node::shared::settings::SharedSettings;
+use crate::node::shared::stats::commandlog::LogKind;
+use crate::node::shared::status::long_script::{self, Stall};
+use crate::node::shared::status::state::NodeState;
+
+use super::client::plain::Numbering;
+use super::client::waits::Hold;
+use super::upstream::protocol::Mode;
+
+use super::*;
+
+pub(super) struct Fixture {
+    pub role: NetRole,
+    pub ring: OwnedRing,
+    to_raft: flume::Receiver<ToRaft>,
+    pub to_apply: flume::Receiver<ToApply>,
+    pub connection: Connection,
+    /// The client's end of the connection, which is never read.
+    _client: TcpStream,
+}
+
+impl Fixture {
+    /// A role with one client, on a node at the highest level.
+    pub fn new() -> Self {
+        Self::with(Settings::default())
+    }
+
+    pub fn with(settings: Settings) -> Self {
+        Self::with_ledger(settings, Ledger::new(u64::MAX))
+    }
+
+    fn with_ledger(settings: Settings, ledger: Arc<Ledger>) -> Self {
+        let (net, inbox) = flume::unbounded();
+        let (raft, to_raft) = flume::unbounded();
+        let (apply, to_apply) = flume::unbounded();
+        let text = |text: &str| text.to_owned();
+        let mut shared = Shared::new(text("a"), 1, text("a:1"), text("a:2"), 1, text("folded"));
+        shared.ledger = ledger;
+        shared.set_state(NodeState::Up);
+        shared.apply.set_level(Level::HIGHEST);
+        let mailboxes = Mailboxes {
+            raft: Mailbox::new(raft, None),
+            apply: Mailbox::new(apply, None),
+            nets: vec![Mailbox::new(net, None)],
+        };
+        let settings = Live::new(Arc::new(SharedSettings::new(settings, None)));
+        let mut role =
+            NetRole::new(0, inbox, mailboxes, Arc::new(shared), settings, Now::default());
+        role.env.current_until_ms = u64::MAX;
+        role.env.shared.raft.current_until_ms.store(u64::MAX, Relaxed);
+        let mut ring = Ring::new(8).unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        role.adopt(&mut ring, listener.accept().unwrap().0.into(), ListenerKind::Data);
+        let connection = role.clients.iter().next().unwrap().connection;
+        Self { role, ring, to_raft, to_apply, connection, _client: client }
+    }
+
+    fn client(&mut self) -> &mut Client {
+        self.role.clients.get_mut(self.connection).unwrap()
+    }
+
+    pub fn receive(&mut self, bytes: &[u8]) {
+        self.role.on_received(&mut self.ring, self.connection, bytes);
+    }
+}
+
+/// SET of a value of `len` bytes.
+fn set(len: usize) -> Vec<u8> {
+    let mut bytes = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${len}\r\n").into_bytes();
+    bytes.resize(bytes.len() + len, b'x');
+    bytes.extend_from_slice(b"\r\n");
+    bytes
+}
+
+#[test]
+fn a_skipped_reply_stays_skipped_while_its_command_is_held_back() {
+    let mut fixture = Fixture::new();
+    fixture.receive(b"CLIENT REPLY SKIP\r\n");
+    let bytes = set(3 << 20);
+    bytes.chunks(1 << 20).for_each(|part| fixture.receive(part));
+    assert!(matches!(fixture.to_raft.try_recv(), Ok(ToRaft::HandOut { .. })));
+    assert_eq!(fixture.client().session.replies, ReplyMode::SkipNext);
+    fixture.role.on_pre_replicated(&mut fixture.ring, fixture.connection);
+    assert_eq!((fixture.client().outstanding, *fixture.client().hold() == Hold::None), (1, true));
+    assert_eq!(fixture.client().session.replies, ReplyMode::Skipping);
+}
+
+#[test]
+fn a_remote_session_is_monitored_only_in_the_passes_that_have_its_scripts() {
+    let mut fixture = Fixture::new();
+    fixture.client().numbering = Some(Box::new(Numbering {
+        link: fixture.connection,
+        address: Address { link: 1, name: 1, client: 1 },
+        mode: Mode { logs_reads: false, is_monitored: true },
+        is_acknowledged: false,
+        has_script_read: false,
+        mixed_pipelines: 0,
+        is_logged: false,
+        is_ended: false,
+        resumed: None,
+    }));
+    fixture.receive(b"EVAL return 0\r\n");
+    let role = &mut fixture.role;
+    assert!(role.pass.pending.is_monitored && role.pass.submit(&role.env));
+    assert!(!role.pass.pending.is_monitored && !role.env.shared.observed.monitoring.has_monitors());
+}
+
+#[test]
+fn large_arguments_count_like_other_input() {
+    let mut fixture = Fixture::new();
+    let bytes = set(3 << 20);
+    fixture.receive(&bytes[..1 << 20]);
+    assert!(fixture.client().partial_argument.is_some());
+    assert_eq!(fixture.client().input_bytes(), 1 << 20);
+    fixture.receive(&bytes[1 << 20..]);
+    assert!(fixture.client().input_bytes() >= 3 << 20, "it is being pre-replicated");
+    fixture.role.on_pre_replicated(&mut fixture.ring, fixture.connection);
+    assert_eq!(fixture.client().input_bytes(), 0);
+    let log = fixture.role.env.shared.observed.log(LogKind::LargeRequest);
+    assert!(log.iter().any(|entry| entry.value > 3 << 20), "COMMANDLOG has it");
+}
+
+/// The argument starts while the client is being parsed, and the rest arrives while it is on hold.
+#[test]
+fn a_large_argument_may_be_completed_while_its_client_is_on_hold() {
+    let mut fixture = Fixture::new();
+    let mut bytes = set(1 << 20);
+    bytes.extend_from_slice(b"GET k\r\n");
+    fixture.client().await_output();
+    fixture.receive(&bytes[..1000]);
+    fixture.role.release(&mut fixture.ring, fixture.connection, &Hold::OutputBackpressure);
+    fixture.client().await_output();
+    fixture.receive(&bytes[1000..]);
+    fixture.role.release(&mut fixture.ring, fixture.connection, &Hold::OutputBackpressure);
+    assert_eq!(
+        *fixture.client().hold(),
+        Hold::Queued(Cause::Yield),
+        "other clients get their turn"
+    );
+    while fixture.role.turn(&mut fixture.ring) {}
+    assert_eq!((fixture.client().outstanding, fixture.client().input_bytes()), (2, 0));
+}
+
+#[test]
+fn a_pool_that_is_full_of_small_clients_keeps_them_and_refuses_new_ones() {
+    let ledger = Ledger::with_gauge(256 << 20, || 256 << 20);
+    let mut others = ledger.charge(crate::engine::base::pools::Pool::Clients);
+    let mut fixture = Fixture::with_ledger(Settings::default(), ledger);
+    fixture.receive(b"CLIENT SETNAME small\r\n");
+    for (monotonic_ms, bytes, is_refused) in [(100, 4 << 20, true), (200, 0, false)] {
+        others.set(bytes);
+        fixture.role.set_now(Now { monotonic_ms, ..Now::default() });
+        fixture.role.turn(&mut fixture.ring);
+        let (socket, _peer) = std::os::unix::net::UnixStream::pair().unwrap();
+        fixture.role.adopt(&mut fixture.ring, socket.into(), ListenerKind::Data);
+        assert_eq!(fixture.role.clients.iter().last().unwrap().is_over_limit, is_refused);
+        assert!(fixture.ring.is_live(fixture.connection));
+    }
+}
+
+#[test]
+fn more_clients_are_disconnected_within_a_turn_only_if_the_process_keeps_growing() {
+    static IN_USE_MB: AtomicU64 = AtomicU64::new(0);
+    let ledger = Ledger::with_gauge(256 << 20, || IN_USE_MB.load(Relaxed) << 20);
+    let Fixture { role, ring, .. } = &mut Fixture::with_ledger(Settings::default(), ledger);
+    let _peers = [(); 10].map(|()| {
+        let (socket, peer) = std::os::unix::net::UnixStream::pair().unwrap();
+        role.adopt(ring, socket.into(), ListenerKind::Data);
+        ring.send_copy(role.clients.iter().last().unwrap().connection, &vec![0; 3 << 20]);
+        peer
+    });
+    role.env.shared.net.pressure.is_urgent.store(true, Relaxed);
+    for (in_use_mb, evicted) in [(220, 0), (236, 3), (236, 3), (239, 7)] {
+        IN_USE_MB.store(in_use_mb, Relaxed);
+        role.memory().check(ring);
+        assert_eq!(role.env.shared.clients.evicted.load(Relaxed), evicted, "{in_use_mb}");
+    }
+}
+
+#[test]
+fn a_closing_client_that_never_reads_is_dropped() {
+    let mut fixture = Fixture::new();
+    fixture.receive(b"QUIT\r\n");
+    for (monotonic_ms, is_live) in [(0, true), (29_000, true), (30_000, false)] {
+        fixture.role.set_now(Now { monotonic_ms, ..Now::default() });
+        fixture.role.turn(&mut fixture.ring);
+        assert_eq!(fixture.ring.is_live(fixture.connection), is_live);
+    }
+}
+
+#[test]
+fn only_a_transaction_that_writes_is_pre_replicated() {
+    let long = set(3 << 20);
+    for (name, is_pre_replicated) in [(&b"GET"[..], false), (b"DEL", true)] {
+        let mut fixture = Fixture::new();
+        let mut bytes = b"MULTI\r\n*2\r\n$3\r\n".to_vec();
+        bytes.extend_from_slice(name);
+        // Reuse SET's large value as the key.
+        bytes.extend_from_slice(&long[b"*3\r\n$3\r\nSET\r\n$1\r\nk".len()..]);
+        bytes.chunks(1 << 20).for_each(|part| fixture.receive(part));
+        fixture.receive(b"EXEC\r\n");
+        let asked = fixture.to_raft.try_recv();
+        assert_eq!(matches!(asked, Ok(ToRaft::HandOut { .. })), is_pre_replicated);
+    }
+}
+
+/// The passes that the role has submitted since the last call.
+pub(super) fn submitted(fixture: &mut Fixture) -> Vec<Pending> {
+    fixture.role.turn(&mut fixture.ring);
+    let pass = |message| if let ToApply::Pending(pass) = message { Some(*pass) } else { None };
+    fixture.to_apply.try_iter().filter_map(pass).collect()
+}
+
+fn large_writes(count: usize) -> Vec<u8> {
+    format!("SET k {}\r\n", "v".repeat(40_000)).repeat(count).into_bytes()
+}
+
+#[test]
+fn writes_wait_for_earlier_ones_while_eviction_is_behind() {
+    let mut fixture = Fixture::new();
+    fixture.role.env.shared.apply.write_room.store(0, Relaxed);
+    fixture.role.set_now(Now::default());
+    fixture.receive(&large_writes(3));
+    let passes = submitted(&mut fixture);
+    assert_eq!(fixture.client().session.commands, 2);
+    assert_eq!(*fixture.client().hold(), Hold::Queued(Cause::Eviction));
+    passes.iter().for_each(|pass| fixture.role.pass.on_answered(pass));
+    submitted(&mut fixture);
+    assert_eq!(fixture.client().session.commands, 3);
+    fixture.receive(&[large_writes(1), b"GET k\r\n".to_vec()].concat());
+    assert!(fixture.role.gate.throttle.is_exhausted(&fixture.role.pass));
+    assert_eq!(fixture.client().session.commands, 5, "a read is not held");
+}
+
+#[test]
+fn writes_are_rationed_while_a_voter_is_short_of_memory() {
+    let mut fixture = Fixture::new();
+    let shared = Arc::clone(&fixture.role.env.shared);
+    shared.apply.write_room.store(1 << 30, Relaxed);
+    shared.apply.can_make_room.store(true, Relaxed);
+    shared.raft.is_short_of_memory.store(true, Relaxed);
+    shared.raft.memory_headroom.store(0, Relaxed);
+    fixture.role.set_now(Now::default());
+    fixture.receive(&large_writes(3));
+    for (monotonic_ms, commands) in [(0, 1), (TICK_MS - 1, 1), (TICK_MS, 2), (2 * TICK_MS, 3)] {
+        fixture.role.set_now(Now { monotonic_ms, ..Now::default() });
+        submitted(&mut fixture);
+        assert_eq!(fixture.client().session.commands, commands);
+    }
+}
+
+#[test]
+fn refusals_behind_an_unanswered_command_are_bounded() {
+    let mut settings = Settings::default();
+    settings.set("uncommitted-bytes-max", "1mb").unwrap();
+    let mut fixture = Fixture::with(settings);
+    fixture.receive(&set(1));
+    fixture.role.env.shared.long_script.set_stall(Stall::Local, true);
+    for _ in 0..50 {
+        fixture.receive(&b"INCR n\r\n".repeat(1000));
+        fixture.role.turn(&mut fixture.ring);
+    }
+    assert_eq!(*fixture.client().hold(), Hold::Queued(Cause::Backpressure));
+    assert!(fixture.role.pass.in_flight_bytes() < 2 << 20);
+}
+
+#[test]
+fn a_client_does_not_overtake_those_under_proposal_backpressure() {
+    let mut fixture = Fixture::new();
+    let (socket, _peer) = std::os::unix::net::UnixStream::pair().unwrap();
+    fixture.role.adopt(&mut fixture.ring, socket.into(), ListenerKind::Data);
+    let NetRole { clients, waits, env, .. } = &mut fixture.role;
+    waits.park(clients.iter_mut().last().unwrap(), Cause::Backpressure.into(), env);
+    fixture.receive(&set(1));
+    assert_eq!(fixture.client().outstanding, 0);
+    fixture.role.resume_queue(&mut fixture.ring, Cause::Backpressure);
+    assert_eq!(fixture.client().outstanding, 1);
+}
+
+#[test]
+fn a_kill_waits_for_a_young_batch_but_not_for_a_series_of_short_ones() {
+    let mut fixture = Fixture::new();
+    let env = &fixture.role.env;
+    let settings = Live::new(Arc::new(SharedSettings::new(Settings::default(), None)));
+    long_script::oversee(Arc::clone(&env.shared), settings, || {});
+    long_script::between_commands();
+    fixture.receive(b"SCRIPT KILL\r\n");
+    for (monotonic_ms, is_answered) in [(100, false), (1000, true)] {
+        fixture.role.set_now(Now { monotonic_ms, ..Now::default() });
+        fixture.role.resume_due(&mut fixture.ring);
+        let output = fixture.ring.output(fixture.connection).unwrap();
+        assert_eq!(output.starts_with(b"-NOTBUSY"), is_answered);
+    }
+}

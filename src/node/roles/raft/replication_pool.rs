@@ -1,0 +1,111 @@
+//! Keeps the raft role's part of the replication pool within what the ledger allows: the log,
+//! batches in flight, attachments, snapshot chunks and the messages for other shards.
+//!
+//! As the pool fills up, the log's budget shrinks. What a transfer retains is bounded by `pacing`.
+//!
+//! A follower drops new entries while the pool is full of unapplied ones, and discards its state
+//! if a snapshot does not fit next to it.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use super::applied_index;
+use super::compaction::LogBudget;
+use super::member::MemberState;
+use crate::base::limits::{APPLY_LAG_MAX, SNAPSHOT_WINDOW_BYTES};
+use crate::engine::base::pools::Pool::Replication;
+use crate::net::ring::Ring;
+use crate::node::memory::{Charge, Ledger, Stage, gauge};
+use crate::node::shared::Shared;
+use crate::node::shared::mail::{Mailbox, ToApply};
+use crate::raft::Raft;
+
+pub(super) struct ReplicationPool {
+    charge: Charge,
+    /// The following two are as of the last tick.
+    other_bytes: usize,
+    log_bytes_max: usize,
+}
+
+impl ReplicationPool {
+    pub fn new(ledger: &Arc<Ledger>) -> Self {
+        Self { charge: ledger.charge(Replication), other_bytes: 0, log_bytes_max: usize::MAX }
+    }
+
+    #[inline]
+    pub fn charge(&mut self, raft: &Raft) {
+        self.charge.set(raft.log_bytes() + self.other_bytes);
+    }
+
+    /// Whether a follower may add to its unapplied entries. It must ask for each message, because a
+    /// tick's worth can be tens of megabytes.
+    pub fn has_room(&mut self, raft: &Raft, ledger: &Ledger) -> bool {
+        self.charge(raft);
+        // A backlog makes a store short one step before its memory is exhausted. The other step is
+        // for the messages that have already arrived.
+        ledger.room(Replication) > 0
+            && ledger.stage_with(2 * ledger.pools().step()) < Stage::Exhausted
+    }
+
+    /// Whether the apply role is so far behind that clients should wait.
+    pub fn apply_lags(&self, raft: &Raft, budget: LogBudget, shared: &Shared) -> bool {
+        let lag = raft.commit_index().0.saturating_sub(applied_index(shared).0);
+        if lag == 0 {
+            return false;
+        }
+        // Unapplied entries stay in the log, whatever its budget.
+        let lag_bytes = raft.log_bytes() as u64 / raft.log_entries().max(1) * lag;
+        lag > APPLY_LAG_MAX || lag_bytes > self.fit(budget).bytes as u64
+    }
+
+    /// Lowers the log's budget to what the pool can hold.
+    pub fn fit(&self, budget: LogBudget) -> LogBudget {
+        LogBudget { bytes: budget.bytes.min(self.log_bytes_max), ..budget }
+    }
+
+    pub fn tick(&mut self, ring: &Ring, member: &mut MemberState, shared: &Shared) {
+        let MemberState { raft, links, outgoing, .. } = member;
+        let (ledger, pools) = (&shared.ledger, shared.ledger.pools());
+        // A link's queue shares its entries with the log until they are compacted.
+        self.other_bytes = links.longest_queue_bytes(ring).saturating_sub(raft.log_bytes())
+            + links.attachment_bytes()
+            + raft.proposed_bytes()
+            + outgoing.window_bytes()
+            + shared.bus.backlog.bytes();
+        self.charge(raft);
+        let room = ledger.room(Replication);
+        // The last third lets the rest of the pool grow until the log has made way.
+        let available = raft.log_bytes().saturating_add(room);
+        self.log_bytes_max = (available / 3 * 2).max(pools.transfer_floor());
+        links.limit_attachments(room, pools.attachments_floor());
+        outgoing.is_exhausted = shared.raft.is_memory_exhausted.load(Relaxed);
+    }
+}
+
+/// Has the apply role free its keys if the rest of the incoming snapshot is unlikely to fit next to
+/// them. A snapshot does not state its size, so it is assumed to be as large as the old data.
+pub(super) fn make_room_for_snapshot(
+    member: &mut MemberState,
+    shared: &Shared,
+    apply: &Mailbox<ToApply>,
+) {
+    let Some((state, arrived)) = member.incoming.progress() else { return };
+    if !member.raft.has_state() || applied_index(shared).0 == 0 {
+        return;
+    }
+    let old = shared.apply.footprint.load(Relaxed) as u64;
+    // Loaded data is larger than its chunks, so only the start can be compared with the old size.
+    let window = SNAPSHOT_WINDOW_BYTES as u64;
+    let expected = if arrived < window { old + window } else { window };
+    shared.kept_snapshot.make_room(&shared.ledger, expected);
+    let fits = || shared.ledger.stage_with(expected) == Stage::Ample;
+    if !(fits() || gauge::purge() && fits()) && member.raft.discard_state(state) {
+        log::warn!(
+            "discarding {} MB of outdated data to make room for the snapshot at index {}; this \
+             node serves no data until it has loaded a snapshot",
+            old >> 20,
+            state.last_index
+        );
+        apply.send(ToApply::DiscardState);
+    }
+}

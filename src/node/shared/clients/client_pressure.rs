@@ -1,0 +1,89 @@
+//! The measurements that the roles share in order to follow the [rule](crate::node::memory::rule).
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::node::memory::rule::Usage;
+use crate::node::shared::Shared;
+use crate::numbers::Millis;
+
+/// Less output than this is not worth a check or a wait.
+pub(crate) const SMALL_OUTPUT_BYTES: usize = 256 << 10;
+
+#[derive(Default)]
+pub(crate) struct ClientPressure {
+    /// Large replies in the mailboxes of net roles.
+    pub undelivered_bytes: Arc<AtomicUsize>,
+    /// The output in their rings. What several clients share counts once.
+    pub unsent_bytes: AtomicUsize,
+    /// The replies that parked reads need, and those that resubmitted reads have been granted.
+    pub parked_bytes: Arc<AtomicUsize>,
+    pub granted_bytes: Arc<AtomicUsize>,
+    /// What the first waiting client of each net role needs.
+    pub claimed_bytes: Arc<AtomicUsize>,
+    pub share_bytes: Arc<AtomicUsize>,
+    /// The committed output for which roles have paused.
+    pub paused_bytes: Arc<AtomicUsize>,
+    /// What clients hold and will free without a further grant, as of the last surveys.
+    pub draining_bytes: Arc<AtomicUsize>,
+    /// The buffers of slow clients for which a cache should shrink.
+    pub displacing_bytes: Arc<AtomicUsize>,
+    /// By how much the receive buffers of sockets have grown.
+    pub socket_bytes: Arc<AtomicUsize>,
+    /// The apply role can wait no longer, so clients lose their connections despite their progress.
+    pub is_urgent: AtomicBool,
+    eviction: Mutex<ClientEviction>,
+}
+
+/// Lets a parked read run again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Grant {
+    /// This much is reserved. The read is parked again if its reply has grown far beyond that.
+    Reserved(usize),
+    /// Waiting cannot help, so the read gets its reply or an error.
+    Final,
+}
+
+/// How the net roles agree on which clients to disconnect for lack of memory.
+#[derive(Default)]
+pub(crate) struct ClientEviction {
+    /// Per net role: at least the size of its largest client that it may disconnect.
+    pub largest: Vec<usize>,
+    pub release: Option<Release>,
+}
+
+/// The memory of disconnected clients counts as free while it returns to the system, so that no
+/// further client is disconnected for the same shortage.
+#[derive(Clone, Copy)]
+pub(crate) struct Release {
+    /// What the process will then use.
+    pub in_use: usize,
+    pub until_ms: Millis,
+    /// Above this, the process cannot wait. Time alone must not decide that: a role's clock stands
+    /// still during its turn, and the remaining clients may not be able to reuse what was freed.
+    pub in_use_max: usize,
+}
+
+impl ClientPressure {
+    pub fn eviction(&self) -> MutexGuard<'_, ClientEviction> {
+        self.eviction.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The output that has yet to reach a socket.
+    pub fn output_bytes(&self) -> usize {
+        self.undelivered_bytes.load(Relaxed) + self.unsent_bytes.load(Relaxed)
+    }
+}
+
+impl Shared {
+    /// `built` is the size of the replies that the caller has not handed over yet.
+    pub(crate) fn memory_usage(&self, built: usize) -> Usage {
+        let pressure = &self.net.pressure;
+        let uncharged = built + pressure.undelivered_bytes.load(Relaxed);
+        Usage {
+            claimed: pressure.claimed_bytes.load(Relaxed),
+            share_used: pressure.share_bytes.load(Relaxed),
+            ..self.ledger.usage(pressure.granted_bytes.load(Relaxed), uncharged)
+        }
+    }
+}
