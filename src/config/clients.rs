@@ -12,7 +12,7 @@ pub(super) static CLIENTS: &[D] = &[
         "",
         Kind::Text,
         "Report this Redis version, such as 7.2.4, in INFO and HELLO. If empty, the node reports \
-         the version that the cluster's level follows, currently 8.8.0",
+         8.8.0",
     ),
     D::at_run_time(
         Network,

@@ -1,15 +1,7 @@
 //! A node: one thread per core, the roles placed on those cores, and the mailboxes between them.
 //!
-//! The folders form layers, and `tests/tidy` rejects import cycles between them. From the bottom:
-//!
-//! - [`host`], [`memory`], [`stats`]: the machine, its memory, and what a node records of its work.
-//! - `tasks`: the executor for background I/O, on which [`sharding`] and `http` run.
-//! - [`runtime`]: mailboxes, settings and shared status.
-//! - [`lifecycle`], [`bootstrap`], [`recovery`], [`snapshots`], [`import`], [`export`],
-//!   [`sharding`], [`session`]: features, which know no role.
-//! - [`net_role`], [`raft_role`], [`apply_role`]: the roles. They send each other work through
-//!   mailboxes, and publish their status in shared atomics.
-//! - [`cores`]: the threads and event loops that run the roles.
+//! The folders form layers, which the [architecture](crate::manual::architecture) lists and
+//! `tests/tidy` enforces.
 
 pub mod cluster;
 pub mod commands;

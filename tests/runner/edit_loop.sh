@@ -19,7 +19,7 @@ tests_of() {
     src/shard/*) echo shard_model cluster=shards::migration ;;
     src/node/sharding/* | src/cli/@(shard|job)/*) echo cluster=shards::{migration,reshard,start} ;;
     src/node/roles/net/* | src/net/*) echo cluster={protocol,pipelines,replies,links}:: ;;
-    src/node/@(apply_role|raft_role|cores|runtime)/*)
+    src/node/@(roles|shared)/*)
         echo mayfly=node::roles::cores:: cluster={failover,blocking,slow_requests}:: ;;
     src/node/@(commands|session)/*) echo coverage cluster={clients,transactions}::folded ;;
     src/node/@(bootstrap|lifecycle|recovery)/*) echo cluster={bootstrap,stop,recovery}:: ;;

@@ -8,8 +8,34 @@ use crate::source::Source;
 use crate::{root, tracked};
 
 /// The layers within a module, lowest first. Those that share a layer may import each other.
-const LAYERS: [(&str, &[&str]); 3] = [
-    ("", &["shard", "raft engine", "wire", "snapshot", "net", "backup", "node", "cli"]),
+const LAYERS: [(&str, &[&str]); 4] = [
+    (
+        "",
+        &[
+            "numbers",
+            "base",
+            "sys",
+            "level",
+            "logging",
+            "shard",
+            "raft engine",
+            "snapshot",
+            "tls",
+            "client",
+            "net",
+            "config",
+            "backup",
+            "node",
+            "cli",
+        ],
+    ),
+    (
+        "node::",
+        &[
+            "host", "memory", "shared", "overview", "cluster", "report", "sharding", "redis",
+            "commands", "roles",
+        ],
+    ),
     (
         "engine::",
         &["base", "types", "keyspace", "command", "state", "export", "handlers script", "run"],
@@ -35,14 +61,12 @@ const LOADGEN: [&str; 7] =
     ["base", "protocol", "workload", "measure", "driver", "report", "program"];
 
 /// The children of these modules have no import cycles.
-const ACYCLIC: [&str; 3] = ["", "cli::", "node::"];
+const ACYCLIC: [&str; 6] =
+    ["", "cli::", "node::cluster::", "node::report::", "node::redis::", "node::roles::"];
 
 /// Within each group, no module imports another.
 const INDEPENDENT: [(&str, &[&str]); 2] =
-    [("", &["raft", "engine"]), ("node::", &["net_role", "raft_role", "apply_role"])];
-
-/// Modules that may not import a lower layer either.
-const FORBIDDEN: [(&str, &str); 1] = [("wire", "engine")];
+    [("", &["raft", "engine"]), ("node::roles::", &["net", "raft", "apply"])];
 
 /// The only upward imports: a row points to its handler, and the table is built from all rows.
 const LATE_BOUND: [&str; 2] = ["engine::handlers::Context", "engine::run::families::FAMILIES"];
@@ -82,8 +106,8 @@ fn is_forbidden(import: &Import) -> bool {
         let layer = |name| layers.iter().position(|it| it.split(' ').any(|it| it == name));
         match edge(parent, import).map(|(from, to)| (layer(from), layer(to))) {
             Some((Some(from), Some(to))) => from < to,
-            // Only top-level modules may be in no layer.
-            edge => edge.is_some() && !parent.is_empty(),
+            // The files of `node` and the crate's root assemble the layers.
+            edge => edge.is_some() && !["", "node::"].contains(parent),
         }
     });
     let is_sideways = INDEPENDENT.iter().any(|(parent, group)| {
@@ -91,7 +115,6 @@ fn is_forbidden(import: &Import) -> bool {
     });
     is_upward && !(import.0.starts_with("engine::command") && LATE_BOUND.contains(&&*import.1))
         || is_sideways
-        || edge("", import).is_some_and(|it| FORBIDDEN.contains(&it))
 }
 
 /// The edges between the children of `parent` that are on or between cycles.
@@ -130,10 +153,12 @@ fn imports_follow_the_layers() {
     for parent in ACYCLIC {
         assert_eq!(cycles(parent, &all), BTreeSet::new(), "import cycles in crate::{parent}");
     }
-    for (from, to) in all.iter().filter_map(|it| edge("node::", it)) {
-        let is_folder = |name| root().join("src/node").join(name).is_dir();
-        assert!(is_folder(from) && is_folder(to), "{from} uses {to}: both must be folders of node");
-    }
+}
+
+#[test]
+fn the_top_of_src_has_only_three_files() {
+    let files = sources("src/").into_iter().map(|it| it.0).filter(|it| !it.contains('/'));
+    assert_eq!(Vec::from_iter(files), ["lib.rs", "main.rs", "numbers.rs"]);
 }
 
 #[test]
@@ -180,7 +205,7 @@ fn the_net_role_has_its_methods_in_few_files() {
 #[test]
 fn forbidden_imports_and_cycles_are_found() {
     let cases = [
-        ("raft/read.rs", "use crate::{limits, engine::A};", 1),
+        ("raft/read.rs", "use crate::{base::A, engine::A};", 1),
         ("net/peer/mod.rs", "fn f() { crate::node::f() }", 1),
         ("net/mod.rs", "//! See [`crate::node`].\nuse crate::engine::A;", 0),
         ("engine/types/list/commands/mod.rs", "use crate::engine::{handlers::A, run::B};", 1),
@@ -191,8 +216,8 @@ fn forbidden_imports_and_cycles_are_found() {
         ("engine/run/mod.rs", "use crate::engine::reply::Reply;", 1),
         ("node/roles/net/client/mod.rs", "use super::{env::A, gate::B};", 1),
         ("node/roles/net/gate/mod.rs", "use super::{NetRole, client::A};", 1),
-        ("node/roles/net/mod.rs", "use super::raft_role::A;", 1),
-        ("node/roles/net/mod.rs", "#[cfg(test)]\nuse super::raft_role::A;", 0),
+        ("node/roles/net/mod.rs", "use super::raft::A;", 1),
+        ("node/roles/net/mod.rs", "#[cfg(test)]\nuse super::raft::A;", 0),
     ];
     for (path, text, count) in cases {
         assert_eq!(imports(path, text).into_iter().filter(is_forbidden).count(), count, "{text}");

@@ -1,4 +1,4 @@
-//! State that every thread of a node can read: its identity, the [status](status) that each
+//! State that every thread of a node can read: its identity, the [`status`] that each
 //! role publishes, and the shared parts of features. The command path takes no lock on it.
 
 pub mod clients;

@@ -56,9 +56,22 @@ pub fn build(patches: &[Patch]) -> Programs {
     patch::apply_switchable(&mut sources, patches, "crate::mutant::is")
         .unwrap_or_else(|e| panic!("{e}"));
     sources.insert("src/mutant.rs".to_owned(), switch_source(patches));
-    let modules = "//! The core.\npub mod address;\npub mod attachment;\npub mod limits;\n\
-                   mod mutant;\npub mod numbers;\npub mod raft;\npub mod random;\n\
-                   pub mod shard;\npub mod shared_bytes;\n";
+    let base = "pub mod address;
+pub mod attachment;
+pub mod limits;
+pub mod random;
+\
+                pub mod shared_bytes;
+";
+    sources.insert("src/base/mod.rs".to_owned(), base.to_owned());
+    let modules = "//! The core.
+pub mod base;
+mod mutant;
+pub mod numbers;
+pub mod raft;
+\
+                   pub mod shard;
+";
     sources.insert("src/lib.rs".to_owned(), modules.to_owned());
     sources.insert("Cargo.toml".to_owned(), manifest(&root, &sources));
     // The engine is not in this crate, so the simulator uses its lightweight state machine.
