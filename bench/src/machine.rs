@@ -4,7 +4,7 @@ use std::fs;
 use std::thread;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use mayfly::logging;
+use mayfly::base::calendar::timestamp;
 
 /// One line: CPU model, cores, kernel.
 pub fn describe() -> String {
@@ -25,9 +25,7 @@ pub fn date() -> String {
 }
 
 fn date_of(seconds: u64) -> String {
-    let (year, month, day) = logging::civil(seconds / 86_400);
-    let (hour, minute) = (seconds / 3600 % 24, seconds / 60 % 60);
-    format!("{year:04}-{month:02}-{day:02} {hour:02}:{minute:02} UTC")
+    format!("{:.16} UTC", timestamp(seconds * 1000).replace('T', " "))
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 pub(crate) mod address;
 pub mod attachment;
+pub mod calendar;
 pub(crate) mod error_code;
 pub mod glob;
 pub(crate) mod hashing;

@@ -227,31 +227,7 @@ fn line(pid: u32, now: SystemTime, record: &Record<'_>) -> String {
 fn timestamp(now: SystemTime) -> String {
     // A clock before 1970 is shown as 1970.
     let since = now.duration_since(UNIX_EPOCH).unwrap_or_default();
-    let (days, second) = (since.as_secs() / 86_400, since.as_secs() % 86_400);
-    let (year, month, day) = civil(days);
-    format!(
-        "{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}.{:03}Z",
-        second / 3600,
-        second / 60 % 60,
-        second % 60,
-        since.subsec_millis()
-    )
-}
-
-/// The Gregorian date (year, month, day) of a day counted from 1970-01-01.
-pub fn civil(days: u64) -> (u64, u64, u64) {
-    // Years are counted from March, so that a leap day is the last day of its year. 400 such years
-    // always have 146 097 days. There are 719 468 days between 0000-03-01 and 1970-01-01.
-    let days = days + 719_468;
-    let (era, of_era) = (days / 146_097, days % 146_097);
-    let year_of_era = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    // From March on, the lengths of months repeat so that month m begins at day (153 m + 2) / 5.
-    let from_march = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * from_march + 2) / 5 + 1;
-    let month = if from_march < 10 { from_march + 3 } else { from_march - 9 };
-    let year = era * 400 + year_of_era + u64::from(month <= 2);
-    (year, month, day)
+    crate::base::calendar::timestamp(since.as_millis() as u64)
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use mayfly::logging;
+use mayfly::base::calendar::timestamp;
 use mayfly::net::ring::{Interface, Io};
 
 use crate::driver::run::Measured;
@@ -213,9 +213,7 @@ fn date() -> String {
 }
 
 fn date_of(seconds: u64) -> String {
-    let (year, month, day) = logging::civil(seconds / 86_400);
-    let [hour, minute, second] = [seconds / 3600 % 24, seconds / 60 % 60, seconds % 60];
-    format!("{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02} UTC")
+    format!("{:.19} UTC", timestamp(seconds * 1000).replace('T', " "))
 }
 
 #[test]

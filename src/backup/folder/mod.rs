@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 
 pub use self::scan::{backdate, check_date, lists_its_files, path_of, scan, verified};
 use crate::backup::cold_start::Starter;
+use crate::base::calendar::timestamp;
 use crate::config::ShardOptions;
 use crate::config::acl_file::UserLines;
 use crate::engine::base::rdb::crc64;
@@ -20,7 +21,6 @@ use crate::engine::export::rdb::backup::{
     MANIFEST, Manifest, TAIL_BYTES, USER, read_trailer, split,
 };
 use crate::engine::export::rdb::file::{Feed, FileError, FileReader, Item, opcode};
-use crate::logging::civil;
 use crate::numbers::ClusterId;
 use crate::shard::{SlotSet, is_valid_name};
 
@@ -39,11 +39,9 @@ pub struct Backup {
 impl Backup {
     pub fn new(folder: &Path, cluster: ClusterId, manifest: &Manifest) -> Option<Self> {
         let Manifest { time_ms: ms, shard, .. } = manifest;
-        let (year, month, day) = civil(ms / 86_400_000);
-        let (hour, minute, second) = (ms / 3_600_000 % 24, ms / 60_000 % 60, ms / 1000 % 60);
-        let time = format!("{year}{month:02}{day:02}T{hour:02}{minute:02}{second:02}");
+        let time = timestamp(*ms).replace(['-', ':'], "");
         let dash = if shard.is_empty() { "" } else { "-" };
-        let name = format!("mayfly-{time}.{:03}Z-{cluster:032x}{dash}{shard}.rdb", ms % 1000);
+        let name = format!("mayfly-{time}-{cluster:032x}{dash}{shard}.rdb");
         Self::parse(folder, &name)
     }
 
