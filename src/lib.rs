@@ -40,8 +40,7 @@
 /// The version of this build, with its commit if that is known.
 pub const VERSION: &str = env!("MAYFLY_VERSION");
 
-#[doc(hidden)]
-pub mod backup;
+mod backup;
 #[doc(hidden)]
 pub mod base;
 mod cli;
@@ -52,8 +51,7 @@ pub mod config;
 pub mod engine;
 #[doc(hidden)]
 pub mod level;
-#[doc(hidden)]
-pub mod logging;
+mod logging;
 #[cfg(doc)]
 pub mod manual;
 #[doc(hidden)]

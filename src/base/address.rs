@@ -3,21 +3,21 @@
 use std::fmt::Display;
 use std::ops::Range;
 
-pub fn split(address: &str) -> Option<(&str, u16)> {
+pub(crate) fn split(address: &str) -> Option<(&str, u16)> {
     let (host, port) = address.rsplit_once(':')?;
     Some((unbracketed(host), port.parse().ok()?))
 }
 
 /// Splits an address into host and port. One without a valid port is a host with port 0.
-pub fn host_and_port(address: &str) -> (&str, u16) {
+pub(crate) fn host_and_port(address: &str) -> (&str, u16) {
     split(address).unwrap_or((address, 0))
 }
 
-pub fn host_of(address: &str) -> &str {
+pub(crate) fn host_of(address: &str) -> &str {
     host_and_port(address).0
 }
 
-pub fn join(host: &str, port: impl Display) -> String {
+pub(crate) fn join(host: &str, port: impl Display) -> String {
     match unbracketed(host) {
         host if host.contains(':') => format!("[{host}]:{port}"),
         host => format!("{host}:{port}"),
@@ -25,7 +25,7 @@ pub fn join(host: &str, port: impl Display) -> String {
 }
 
 /// Removes brackets, which only an IPv6 address may have.
-pub fn unbracketed(host: &str) -> &str {
+pub(crate) fn unbracketed(host: &str) -> &str {
     let inner = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
     inner.filter(|inner| inner.contains(':')).unwrap_or(host)
 }
@@ -33,7 +33,7 @@ pub fn unbracketed(host: &str) -> &str {
 /// The part of a text with URLs that may hold a password. It ends at the last `@`, so that it also
 /// covers a password whose special characters are not percent-encoded. If the password is a
 /// parameter, it ends with the text.
-pub fn userinfo(text: &[u8]) -> Option<Range<usize>> {
+pub(crate) fn userinfo(text: &[u8]) -> Option<Range<usize>> {
     let start = text.windows(3).position(|it| it == b"://")? + 3;
     if has_password_parameter(&String::from_utf8_lossy(&text[start..])) {
         return Some(start..text.len());

@@ -22,7 +22,7 @@ use rkyv::util::AlignedVec;
 use crate::base::shared_bytes::SharedBytes;
 
 /// Arguments of at least this length become attachments.
-pub const ATTACHED_LEN_MIN: usize = 256 << 10;
+pub(crate) const ATTACHED_LEN_MIN: usize = 256 << 10;
 
 /// A cluster-wide unique attachment id. One half is a random number chosen by the originating
 /// process, and the other half is a counter.

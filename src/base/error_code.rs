@@ -1,7 +1,7 @@
 //! Classifies the error replies of other nodes and servers. Each caller decides what to retry.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ErrorCode {
+pub(crate) enum ErrorCode {
     Ask,
     Busy,
     ClusterDown,
@@ -24,7 +24,7 @@ pub enum ErrorCode {
 impl ErrorCode {
     /// `text` is an error reply without its `-`. Only its start counts, since the rest may quote a
     /// key.
-    pub fn of(text: &str) -> Self {
+    pub(crate) fn of(text: &str) -> Self {
         // Other servers may put ERR before a code, or leave it out before a message.
         let says = |start| text.strip_prefix("ERR ").unwrap_or(text).starts_with(start);
         match text.split(' ').next().unwrap_or_default() {
@@ -48,17 +48,17 @@ impl ErrorCode {
     }
 
     /// Whether the login is missing, wrong or insufficient.
-    pub fn is_denial(self) -> bool {
+    pub(crate) fn is_denial(self) -> bool {
         matches!(self, Self::NoAuth | Self::NoPerm | Self::WrongPass)
     }
 
     /// Whether the command has not run, so that client libraries send its whole pipeline again.
-    pub fn invites_retry(self) -> bool {
+    pub(crate) fn invites_retry(self) -> bool {
         matches!(self, Self::ClusterDown | Self::Loading | Self::NoCluster)
     }
 
     /// Whether the node lacks its data or its leader for now.
-    pub fn is_outage(self) -> bool {
+    pub(crate) fn is_outage(self) -> bool {
         matches!(self, Self::ClusterDown | Self::Loading | Self::NoCluster | Self::Timeout)
     }
 }

@@ -12,24 +12,24 @@
 use memchr::memmem;
 
 /// Whether `pattern` matches all of `text`.
-pub fn glob_match(pattern: &[u8], text: &[u8]) -> bool {
+pub(crate) fn glob_match(pattern: &[u8], text: &[u8]) -> bool {
     match_within(pattern, text, &mut { u64::MAX })
 }
 
 /// Like [`glob_match`], but ignores the case of ASCII letters.
-pub fn glob_match_nocase(pattern: &[u8], text: &[u8]) -> bool {
+pub(crate) fn glob_match_nocase(pattern: &[u8], text: &[u8]) -> bool {
     glob_match(&pattern.to_ascii_lowercase(), &text.to_ascii_lowercase())
 }
 
 /// Whether `pattern` contains a special character.
-pub fn is_glob(pattern: &[u8]) -> bool {
+pub(crate) fn is_glob(pattern: &[u8]) -> bool {
     pattern.iter().any(|byte| matches!(byte, b'*' | b'?' | b'[' | b'\\'))
 }
 
 /// Whether `outer` certainly matches every key that `inner` selects, where a lone `*` as `inner`
 /// also selects the empty key. Recognizes equal patterns, an `inner` without special characters,
 /// and an `inner` that begins with all that precedes the final star of `outer`.
-pub fn covers(outer: &[u8], inner: &[u8]) -> bool {
+pub(crate) fn covers(outer: &[u8], inner: &[u8]) -> bool {
     if !is_glob(inner) {
         return glob_match(outer, inner);
     }
@@ -40,7 +40,7 @@ pub fn covers(outer: &[u8], inner: &[u8]) -> bool {
 }
 
 /// The worst-case number of comparisons that `pattern` needs per byte of text.
-pub fn passes(mut pattern: &[u8]) -> usize {
+pub(crate) fn passes(mut pattern: &[u8]) -> usize {
     let (mut most, mut is_first) = (1, true);
     while let (run, Some(rest)) = Run::split(pattern) {
         if !is_first && !run.is_plain {
@@ -55,7 +55,7 @@ pub fn passes(mut pattern: &[u8]) -> usize {
 /// the budget reaches 0. These comparisons count toward the replicated work limit, so changing
 /// their number requires a new level.
 #[inline]
-pub fn match_within(pattern: &[u8], text: &[u8], budget: &mut u64) -> bool {
+pub(crate) fn match_within(pattern: &[u8], text: &[u8], budget: &mut u64) -> bool {
     if text.is_empty() || *budget == 0 {
         return pattern.is_empty();
     }

@@ -18,7 +18,7 @@ static KEYS: LazyLock<ahash::RandomState> = LazyLock::new(|| {
 
 /// Builds hashers with this process's secret keys. It is zero-sized.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct SecretState;
+pub(crate) struct SecretState;
 
 impl BuildHasher for SecretState {
     type Hasher = ahash::AHasher;

@@ -32,7 +32,7 @@ impl Random {
     }
 
     /// A number in `0..bound`; 0 when `bound` is 0.
-    pub fn below_u64(&mut self, bound: u64) -> u64 {
+    pub(crate) fn below_u64(&mut self, bound: u64) -> u64 {
         // Taking the high half of the product avoids a division. The bias is less than bound /
         // 2^64.
         ((u128::from(self.next()) * u128::from(bound)) >> 64) as u64

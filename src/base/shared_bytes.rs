@@ -34,7 +34,7 @@ use rkyv::util::AlignedVec;
 
 /// Strings of at least this length are shared with replies. Copying a shorter one costs about as
 /// much as sharing it.
-pub const SHARED_LEN_MIN: usize = 64 << 10;
+pub(crate) const SHARED_LEN_MIN: usize = 64 << 10;
 
 /// A stored string of at least this length may keep the buffer of its log entry. That takes an
 /// entry and a frame for each value, which cost more than a copy does below about 24 KiB. A value
@@ -57,7 +57,7 @@ enum Owner {
 
 impl SharedBytes {
     /// Panics if the range is not in the buffer.
-    pub fn part(buffer: &Arc<AlignedVec>, range: Range<usize>) -> Self {
+    pub(crate) fn part(buffer: &Arc<AlignedVec>, range: Range<usize>) -> Self {
         let len = buffer[range.clone()].len();
         Self { owner: Owner::Aligned(Arc::clone(buffer)), start: range.start, len }
     }
@@ -67,7 +67,7 @@ impl SharedBytes {
     }
 
     /// A subslice, which keeps the whole buffer alive.
-    pub fn slice(&self, range: Range<usize>) -> Self {
+    pub(crate) fn slice(&self, range: Range<usize>) -> Self {
         let len = self[range.clone()].len();
         Self { start: self.start + range.start, len, ..self.clone() }
     }
@@ -83,7 +83,7 @@ impl SharedBytes {
     }
 
     /// The size of the whole buffer that this keeps alive.
-    pub fn buffer_bytes(&self) -> usize {
+    pub(crate) fn buffer_bytes(&self) -> usize {
         self.owner.held()
     }
 
@@ -120,7 +120,7 @@ impl SharedBytes {
     }
 
     /// Converts to a vector, without copying if this is the only reference.
-    pub fn into_vec(self) -> Vec<u8> {
+    pub(crate) fn into_vec(self) -> Vec<u8> {
         match self.owner {
             Owner::Plain(bytes) if self.len == bytes.len() => Arc::unwrap_or_clone(bytes),
             _ => self.to_vec(),

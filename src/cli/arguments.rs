@@ -12,7 +12,7 @@ use crate::config::units::Unit;
 use crate::config::{ConfigError, HostPort};
 
 #[derive(Debug, thiserror::Error)]
-pub enum CliError {
+pub(crate) enum CliError {
     /// The output of `--help` or `--version`.
     #[error("{0}")]
     Answer(String),
@@ -24,26 +24,26 @@ pub enum CliError {
 
 /// A problem with options that clap has accepted.
 #[derive(Debug, thiserror::Error)]
-pub enum Invalid {
+pub(crate) enum Invalid {
     #[error("{0}")]
     Usage(&'static str),
     #[error(transparent)]
     Config(#[from] ConfigError),
 }
 
-pub fn flag(name: &'static str) -> Arg {
+pub(crate) fn flag(name: &'static str) -> Arg {
     Arg::new(name).long(name).action(ArgAction::SetTrue)
 }
 
-pub fn option(name: &'static str, value: &'static str) -> Arg {
+pub(crate) fn option(name: &'static str, value: &'static str) -> Arg {
     Arg::new(name).long(name).value_name(value)
 }
 
-pub fn address(text: &str) -> Result<String, &'static str> {
+pub(crate) fn address(text: &str) -> Result<String, &'static str> {
     HostPort::parse(text).map(|address| address.to_string()).map_err(|_| "expected host:port")
 }
 
-pub fn seconds(text: &str) -> Result<Duration, &'static str> {
+pub(crate) fn seconds(text: &str) -> Result<Duration, &'static str> {
     let with_unit = || Some(Unit::Milliseconds.convert(text).ok()?.parse::<f64>().ok()? / 1000.0);
     let seconds = text.parse().ok().or_else(with_unit);
     let seconds = seconds.filter(|seconds| (0.001..=3600.0).contains(seconds));
@@ -53,7 +53,7 @@ pub fn seconds(text: &str) -> Result<Duration, &'static str> {
 }
 
 /// Hides the passwords of URLs in a message that may quote these arguments.
-pub fn redacted(mut message: String, arguments: &[OsString]) -> String {
+pub(crate) fn redacted(mut message: String, arguments: &[OsString]) -> String {
     for url in arguments.iter().map(|it| it.to_string_lossy()).filter(|it| it.contains("://")) {
         let login = userinfo(url.as_bytes()).unwrap_or_default();
         // Any parameter may be a secret.
@@ -69,7 +69,11 @@ pub fn redacted(mut message: String, arguments: &[OsString]) -> String {
 }
 
 /// Reduces clap's error to one line.
-pub fn usage_error(error: &clap::Error, arguments: &[OsString], help: &'static str) -> CliError {
+pub(crate) fn usage_error(
+    error: &clap::Error,
+    arguments: &[OsString],
+    help: &'static str,
+) -> CliError {
     let mut rendered = redacted(error.render().to_string(), arguments);
     // The value may be a URL that lacks its scheme.
     if let Some(ContextValue::String(value)) = error.get(ContextKind::InvalidValue)

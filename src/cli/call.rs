@@ -19,10 +19,10 @@ use crate::node::shared::contact::Unreachable;
 use crate::tls::Mismatch;
 
 /// The minimum timeout for a reply. A command may have to wait for an election.
-pub const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug)]
-pub struct Request {
+pub(crate) struct Request {
     /// With the command's name. Invariant: not empty.
     arguments: Vec<Vec<u8>>,
     is_for_all_shards: bool,
@@ -50,7 +50,7 @@ impl Request {
     }
 }
 
-pub fn command() -> clap::Command {
+pub(crate) fn command() -> clap::Command {
     let command = clap::Command::new("call")
         .about("Send one command to a node, and print the reply")
         .after_help("Exit status: 0 success, 1 an error reply or no reply.")
@@ -70,7 +70,7 @@ pub fn command() -> clap::Command {
     target::with_options(command, "the command")
 }
 
-pub fn request(matches: &ArgMatches) -> Result<Request, Invalid> {
+pub(crate) fn request(matches: &ArgMatches) -> Result<Request, Invalid> {
     let arguments = matches.get_many::<OsString>("command").into_iter().flatten();
     let arguments: Vec<_> = arguments.cloned().map(OsString::into_vec).collect();
     if is_url(&String::from_utf8_lossy(&arguments[0])) {
@@ -79,7 +79,7 @@ pub fn request(matches: &ArgMatches) -> Result<Request, Invalid> {
     Ok(Request { arguments, is_for_all_shards: matches.get_flag("all-shards") })
 }
 
-pub fn run(target: Target, request: &Request) -> Result<(), String> {
+pub(crate) fn run(target: Target, request: &Request) -> Result<(), String> {
     let target = if request.is_about_data() { target.or_peers() } else { target };
     if let Some(option) = misplaced_option(&request.arguments) {
         warn(format!(
@@ -167,7 +167,7 @@ fn without_password(error: String, arguments: &[Vec<u8>]) -> String {
     }
 }
 
-pub fn connect(address: &str, target: &Target, timeout: Duration) -> Result<Client, String> {
+pub(crate) fn connect(address: &str, target: &Target, timeout: Duration) -> Result<Client, String> {
     let client = target.connect(address);
     let client = client.and_then(|it| Ok(it.with_timeout(timeout.max(target.timeout))?));
     client.map_err(unreachable(address))
@@ -177,7 +177,7 @@ fn unreachable(address: &str) -> impl Fn(Unreachable) -> String {
     move |why| format!("{address}: {why}{}", Mismatch::advice(&why.to_string()))
 }
 
-pub fn send(client: &mut Client, arguments: &[impl AsRef<[u8]>]) -> Result<Reply, String> {
+pub(crate) fn send(client: &mut Client, arguments: &[impl AsRef<[u8]>]) -> Result<Reply, String> {
     let arguments: Vec<_> = arguments.iter().map(AsRef::as_ref).collect();
     match client.send(&arguments).and_then(|()| client.receive_data()).map_err(Unreachable::from) {
         Ok(Reply::Error(text)) => Err(text),
@@ -202,6 +202,6 @@ fn print_reply(reply: &Reply) {
 }
 
 /// The command has taken effect even if nobody reads the output.
-pub fn print(line: &[u8]) {
+pub(crate) fn print(line: &[u8]) {
     let _ = io::stdout().write_all(&[line, b"\n"].concat());
 }

@@ -7,7 +7,7 @@ use clap::{Arg, ArgAction, ArgMatches, value_parser};
 
 use crate::tls::authority::{Order, Request};
 
-pub fn command() -> clap::Command {
+pub(crate) fn command() -> clap::Command {
     let option =
         |name, value_name, help| Arg::new(name).long(name).value_name(value_name).help(help);
     clap::Command::new("certificates")
@@ -52,7 +52,7 @@ pub fn command() -> clap::Command {
         )
 }
 
-pub fn request(matches: &ArgMatches) -> Request {
+pub(crate) fn request(matches: &ArgMatches) -> Request {
     const GIVEN: &str = "invariant: the option has a default";
     let order = Order {
         folder: matches.get_one("out").cloned().expect(GIVEN),

@@ -21,12 +21,12 @@ const NOTICE_TIMEOUT: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Debug)]
-pub enum Action {
+pub(crate) enum Action {
     Start(Choice),
     AcceptRestore,
 }
 
-pub fn command() -> clap::Command {
+pub(crate) fn command() -> clap::Command {
     let command = clap::Command::new("cold-start")
         .about("Start a cluster whose nodes are waiting, from the newest backup or a chosen one")
         .after_help(
@@ -47,7 +47,7 @@ pub fn command() -> clap::Command {
     target::with_options(command, "INFO and RAFT.CLUSTER")
 }
 
-pub fn action(matches: &ArgMatches) -> Result<Action, Invalid> {
+pub(crate) fn action(matches: &ArgMatches) -> Result<Action, Invalid> {
     let name = |path: &String| match split_scheme(path) {
         Some(_) => Err(Invalid::Usage("expected a file; give the cluster's URL with -u")),
         None => Ok(path.rsplit('/').next().unwrap_or_default().to_owned()),
@@ -60,7 +60,7 @@ pub fn action(matches: &ArgMatches) -> Result<Action, Invalid> {
     })
 }
 
-pub fn run(target: &Target, action: &Action) -> Result<(), String> {
+pub(crate) fn run(target: &Target, action: &Action) -> Result<(), String> {
     match action {
         Action::Start(choice) => cold_start(choice, target),
         Action::AcceptRestore => accept(target),

@@ -16,7 +16,7 @@ use crate::node::{self, NodeError};
 /// EX_UNAVAILABLE of sysexits.h: the limit of `--join-attempts` was reached.
 const NOT_ADMITTED: u8 = 69;
 
-pub fn config(matches: &ArgMatches) -> Result<Box<NodeConfig>, Invalid> {
+pub(crate) fn config(matches: &ArgMatches) -> Result<Box<NodeConfig>, Invalid> {
     if loads_several_files(matches) {
         return Err(Invalid::Usage(
             "--load names several files, but a node loads only one; to restore shards, start one \
@@ -34,7 +34,7 @@ fn loads_several_files(matches: &ArgMatches) -> bool {
 }
 
 /// Returns only if the node fails.
-pub fn run(config: NodeConfig) -> Result<(), ExitCode> {
+pub(crate) fn run(config: NodeConfig) -> Result<(), ExitCode> {
     let signals = Signals::of_stop().map_err(fail)?;
     let prepared = match preflight::prepare(config) {
         Err(PreflightError::Stopped) => exit(0),

@@ -8,7 +8,7 @@ use crate::engine::state::acl::{Acl, AclError, parse_line};
 use crate::sys::text_file;
 
 /// The name and the rules of each user.
-pub type UserLines = Vec<(Vec<u8>, Vec<Vec<u8>>)>;
+pub(crate) type UserLines = Vec<(Vec<u8>, Vec<Vec<u8>>)>;
 
 /// Why an ACL file cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -22,7 +22,7 @@ pub enum FileError {
 }
 
 /// Reads and validates an ACL file.
-pub fn read_file(path: &Path) -> Result<UserLines, FileError> {
+pub(crate) fn read_file(path: &Path) -> Result<UserLines, FileError> {
     let bytes = text_file::read(path, ACL_FILE_BYTES_MAX).map_err(|error| match error.kind() {
         io::ErrorKind::FileTooLarge => FileError::TooLong(path.to_owned()),
         _ => FileError::Unreadable(path.to_owned(), error),

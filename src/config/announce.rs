@@ -13,14 +13,14 @@ use super::{CLUSTER_PORT_OFFSET, ConfigError};
 
 /// The advertised addresses of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Advertised {
-    pub client: HostPort,
-    pub peer: HostPort,
+pub(crate) struct Advertised {
+    pub(crate) client: HostPort,
+    pub(crate) peer: HostPort,
 }
 
 /// The advertised addresses of a node that listens on these ports. `first` is its first `bind`
 /// address.
-pub fn advertised(
+pub(crate) fn advertised(
     settings: &Settings,
     first: IpAddr,
     port: u16,

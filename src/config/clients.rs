@@ -54,7 +54,7 @@ pub(super) static CLIENTS: &[D] = &[
 
 /// The value of `maint-notifications-endpoint`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum MovingEndpoint {
+pub(crate) enum MovingEndpoint {
     Auto,
     Nodes,
     None,

@@ -53,13 +53,13 @@ pub(super) static DEFRAG: &[D] = &[
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DefragSettings {
-    pub is_enabled: bool,
-    pub ignore_bytes: usize,
+pub(crate) struct DefragSettings {
+    pub(crate) is_enabled: bool,
+    pub(crate) ignore_bytes: usize,
     /// Reclaimable memory as a percentage of the data, at the lower and upper threshold.
-    pub thresholds: [usize; 2],
+    pub(crate) thresholds: [usize; 2],
     /// The percentage of CPU time at each of the thresholds.
-    pub efforts: [usize; 2],
+    pub(crate) efforts: [usize; 2],
 }
 
 impl Settings {

@@ -86,7 +86,7 @@ pub fn is_of_cluster(name: &[u8]) -> bool {
 
 /// The value of a CONFIG SET as it goes into the log. An invalid one is left for the engine to
 /// refuse.
-pub fn value_for_log(name: &[u8], value: &[u8]) -> Vec<u8> {
+pub(crate) fn value_for_log(name: &[u8], value: &[u8]) -> Vec<u8> {
     let bare = || {
         let (name, text) = (str::from_utf8(name).ok()?, str::from_utf8(value).ok()?);
         match databases::find_list(name) {
@@ -116,7 +116,7 @@ impl Section {
 }
 
 /// Finds a directive by name or alias, in any case.
-pub fn find(name: &str) -> Option<usize> {
+pub(crate) fn find(name: &str) -> Option<usize> {
     static INDEXES: LazyLock<HashMap<&str, usize, SecretState>> = LazyLock::new(|| {
         let all = DIRECTIVES.iter().enumerate();
         all.flat_map(|(index, it)| it.names().map(move |name| (name, index))).collect()
@@ -125,7 +125,7 @@ pub fn find(name: &str) -> Option<usize> {
 }
 
 impl Directive {
-    pub fn names(&self) -> impl Iterator<Item = &'static str> + use<> {
+    pub(crate) fn names(&self) -> impl Iterator<Item = &'static str> + use<> {
         std::iter::once(self.name).chain(self.alias)
     }
 

@@ -14,7 +14,7 @@ pub(crate) const UNMARKED_CERTIFICATE: &str = "the nodes would have no valid log
 
 /// Why the nodes of this configuration would refuse each other.
 #[derive(Debug, thiserror::Error)]
-pub enum AccessError {
+pub(crate) enum AccessError {
     #[error(
         "{0} is not a loopback address, and the default user has no password, so protected mode \
          would keep the nodes from connecting to each other. Add '--requirepass PASSWORD' to all \
@@ -90,7 +90,7 @@ impl NodeConfig {
     }
 
     /// The startup warning for a node that listens on a non-loopback address without a password.
-    pub fn exposure(&self) -> Option<String> {
+    pub(crate) fn exposure(&self) -> Option<String> {
         let settings = &self.settings;
         if !settings.is_reachable_without_login(&self.users) {
             return None;
@@ -122,7 +122,7 @@ impl NodeConfig {
     }
 
     /// The startup warning for an ACL file without users, which is probably the wrong file.
-    pub fn empty_acl_file(&self) -> Option<String> {
+    pub(crate) fn empty_acl_file(&self) -> Option<String> {
         if self.acl_file.as_os_str().is_empty() || !self.users.is_empty() {
             return None;
         }

@@ -87,27 +87,27 @@ enum Problem {
 }
 
 /// Applies all directives in the file.
-pub fn read(path: &Path, settings: &mut Settings) -> Result<(), FileError> {
+pub(crate) fn read(path: &Path, settings: &mut Settings) -> Result<(), FileError> {
     let mut reader = Reader { settings, errors: Vec::new() };
     reader.read_file(path, 0);
     reader.finish()
 }
 
 /// The text of a file, for CONFIG REWRITE to edit.
-pub fn text(path: &Path) -> Result<String, FileError> {
+pub(crate) fn text(path: &Path) -> Result<String, FileError> {
     contents(path)
         .map_err(|problem| FileError(vec![Located { path: path.to_owned(), line: None, problem }]))
 }
 
 /// Like [`read`], as if `text` were the content of the file.
-pub fn read_as(path: &Path, text: &str, settings: &mut Settings) -> Result<(), FileError> {
+pub(crate) fn read_as(path: &Path, text: &str, settings: &mut Settings) -> Result<(), FileError> {
     let mut reader = Reader { settings, errors: Vec::new() };
     reader.read_lines(path, text, 0);
     reader.finish()
 }
 
 /// The directive that a line sets: its index in the table, and the name that the line uses.
-pub fn directive_of(line: &str) -> Option<(usize, String)> {
+pub(crate) fn directive_of(line: &str) -> Option<(usize, String)> {
     let line = line.trim();
     if line.is_empty() || line.starts_with('#') {
         return None;
@@ -117,7 +117,7 @@ pub fn directive_of(line: &str) -> Option<(usize, String)> {
 }
 
 /// Whether a line of a file defines a user.
-pub fn defines_user(line: &str) -> bool {
+pub(crate) fn defines_user(line: &str) -> bool {
     line.split_whitespace().next().is_some_and(|name| name.eq_ignore_ascii_case("user"))
 }
 

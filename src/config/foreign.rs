@@ -98,7 +98,7 @@ const RENAMED: &[(&str, &str)] = &[
 
 /// RedisRaft's module parameters, as named in `loadmodule` and RAFT.CONFIG, each with the
 /// corresponding setting.
-pub fn module_parameters() -> impl Iterator<Item = (&'static str, &'static str)> {
+pub(crate) fn module_parameters() -> impl Iterator<Item = (&'static str, &'static str)> {
     DIRECTIVES.iter().flat_map(D::names).filter_map(|setting| {
         let name = setting.strip_prefix("raft.")?;
         let renamed = RENAMED.iter().find(|(_, new)| *new == name);
@@ -108,7 +108,7 @@ pub fn module_parameters() -> impl Iterator<Item = (&'static str, &'static str)>
 
 /// The module that `loadmodule` names.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Module<'a> {
+pub(crate) enum Module<'a> {
     /// RedisRaft, with its arguments as pairs of directive index and value.
     Raft(Vec<(usize, &'a str)>),
     Other,
@@ -117,7 +117,7 @@ pub enum Module<'a> {
 /// Parses the path of a module and its arguments, `name=value` or `name value`.
 ///
 /// The error is the first argument that is not a RedisRaft parameter.
-pub fn module(text: &str) -> Result<Module<'_>, &str> {
+pub(crate) fn module(text: &str) -> Result<Module<'_>, &str> {
     let mut words = text.split_whitespace();
     let path = words.next().unwrap_or_default();
     let file = path.rsplit('/').next().unwrap_or_default();

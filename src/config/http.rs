@@ -42,15 +42,15 @@ pub(super) static HTTP: &[D] = &[
 ];
 
 #[derive(Clone, Debug)]
-pub struct HttpConfig {
-    pub port: HttpPort,
-    pub bind: Vec<BindAddress>,
+pub(crate) struct HttpConfig {
+    pub(crate) port: HttpPort,
+    pub(crate) bind: Vec<BindAddress>,
     /// Invariant: not empty.
-    pub password: Option<String>,
+    pub(crate) password: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HttpPort {
+pub(crate) enum HttpPort {
     Off,
     Required(u16),
     /// The kernel picks another port if this one is taken, or is 0.
@@ -100,7 +100,7 @@ fn read_password(path: PathBuf) -> Result<String, HttpError> {
 
 impl NodeConfig {
     /// Records the HTTP port that was actually bound, for CONFIG GET and INFO.
-    pub fn show_http_port(&mut self, port: u16) {
+    pub(crate) fn show_http_port(&mut self, port: u16) {
         let index = directives::find("http-port").expect("invariant: the table has it");
         self.settings.preset(index, &port.to_string()).expect("invariant: every port is allowed");
     }

@@ -11,7 +11,7 @@ use super::value::Kind;
 /// The directives that were set explicitly at startup, by table index, and whether each took the
 /// requested value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Explicit(BTreeMap<usize, bool>);
+pub(crate) struct Explicit(BTreeMap<usize, bool>);
 
 impl Explicit {
     /// Records a directive. If it is repeated, the last occurrence wins.
@@ -23,7 +23,7 @@ impl Explicit {
         self.0.keys().copied()
     }
 
-    pub fn contains(&self, index: usize) -> bool {
+    pub(crate) fn contains(&self, index: usize) -> bool {
         self.0.contains_key(&index)
     }
 
@@ -52,7 +52,7 @@ impl Explicit {
     }
 
     /// The lines for the log.
-    pub fn remarks(&self) -> Vec<(log::Level, String)> {
+    pub(crate) fn remarks(&self) -> Vec<(log::Level, String)> {
         let ignored = self.ignored();
         let summary = (!ignored.is_empty()).then(|| {
             let names = ignored.join(", ");

@@ -9,7 +9,7 @@ const BYTES_MIN: i64 = 1 << 20;
 
 impl Settings {
     /// Lowers the defaults for a node with this much memory. Explicit values are not changed.
-    pub fn fit_memory(&mut self, memory: u64) {
+    pub(crate) fn fit_memory(&mut self, memory: u64) {
         self.memory = memory;
         let pools = Pools::of(memory);
         let part = |bytes: u64| (bytes as i64).max(BYTES_MIN);
@@ -50,7 +50,7 @@ impl Settings {
     }
 
     /// The value of `memory-limit`; `None` if the available memory is the limit.
-    pub fn memory_limit(&self) -> Option<u64> {
+    pub(crate) fn memory_limit(&self) -> Option<u64> {
         Some(self.number("memory-limit") as u64).filter(|bytes| *bytes > 0)
     }
 }

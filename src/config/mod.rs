@@ -1,6 +1,6 @@
 //! Turns a node's command line and configuration file into a validated [`NodeConfig`].
 
-pub mod acl_file;
+pub(crate) mod acl_file;
 mod announce;
 mod clients;
 mod databases;
@@ -17,7 +17,7 @@ mod memory;
 mod migration;
 pub(crate) mod options;
 mod peers;
-pub mod raw;
+pub(crate) mod raw;
 mod renames;
 mod rewrite;
 mod secrets;
@@ -40,81 +40,81 @@ use acl_file::UserLines;
 use announce::Advertised;
 use peers::{Own, PeerList};
 
-pub use clients::MovingEndpoint;
-pub use defrag::DefragSettings;
-pub use directives::{
-    Change, DIRECTIVES, Directive, Effect, Section, is_of_cluster, value_for_log,
-};
-pub use exposure::AccessError;
+pub(crate) use clients::MovingEndpoint;
+pub(crate) use defrag::DefragSettings;
+pub(crate) use directives::value_for_log;
+pub use directives::{Change, DIRECTIVES, Directive, Effect, Section, is_of_cluster};
+pub(crate) use exposure::AccessError;
 pub(crate) use exposure::{UNMARKED_CERTIFICATE, is_loopback};
-pub use file::FileError;
-pub use foreign::module_parameters;
+pub(crate) use file::FileError;
+pub(crate) use foreign::module_parameters;
 pub(crate) use http::prefer_ports;
-pub use http::{HttpConfig, HttpPort};
-pub use peers::{ListError, PeersError};
-pub use renames::{RenameError, Renames};
-pub use rewrite::{RewriteError, rewrite};
+pub(crate) use http::{HttpConfig, HttpPort};
+pub(crate) use peers::PeersError;
+pub(crate) use renames::RenameError;
+pub(crate) use rewrite::{RewriteError, rewrite};
 pub(crate) use secrets::given_arguments;
-pub use secrets::{command_line, is_secret};
+pub(crate) use secrets::{command_line, is_secret};
 pub(crate) use settings::ClusterOption;
+pub use settings::Settings;
 pub(crate) use settings::SnapshotInterval;
-pub use settings::{SettingError, Settings, Tunables};
-pub use sharding::ShardOptions;
-pub use value::{
-    BindAddress, Conflict, HostPort, Kind, OutputLimit, OutputLimits, Presence, ValueError,
-    percentiles,
+pub(crate) use settings::{SettingError, Tunables};
+pub(crate) use sharding::ShardOptions;
+pub(crate) use value::{
+    BindAddress, Conflict, OutputLimit, OutputLimits, Presence, ValueError, percentiles,
 };
+pub use value::{HostPort, Kind};
 
 /// Default offset of the cluster port from the client port, as in Redis Cluster.
-pub const CLUSTER_PORT_OFFSET: u16 = 10_000;
+pub(crate) const CLUSTER_PORT_OFFSET: u16 = 10_000;
 
 /// Node names appear in handshakes, membership entries and INFO. This fits any `host:port`.
-pub const SLOT_NAME_BYTES_MAX: usize = 300;
+pub(crate) const SLOT_NAME_BYTES_MAX: usize = 300;
 
 /// Everything that a node needs to know to start.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
     pub settings: Settings,
-    pub bind: Vec<BindAddress>,
+    pub(crate) bind: Vec<BindAddress>,
     /// The advertised client port: `plain_port` or `tls_port`. Each of those is 0 if disabled.
-    pub port: u16,
-    pub plain_port: u16,
-    pub tls_port: u16,
-    pub cluster_port: u16,
+    pub(crate) port: u16,
+    pub(crate) plain_port: u16,
+    pub(crate) tls_port: u16,
+    pub(crate) cluster_port: u16,
     /// 0 if the Sentinel port is disabled.
-    pub sentinel_port: u16,
-    pub http: HttpConfig,
-    pub tcp_backlog: i32,
-    pub io: Io,
+    pub(crate) sentinel_port: u16,
+    pub(crate) http: HttpConfig,
+    pub(crate) tcp_backlog: i32,
+    pub(crate) io: Io,
     /// `host:port` at which clients reach this node.
-    pub client_address: String,
+    pub(crate) client_address: String,
     /// `host:port` at which peers reach this node.
-    pub peer_address: String,
+    pub(crate) peer_address: String,
     /// The node name. A joining node replaces the member with the same name.
-    pub slot_name: String,
-    pub start: Start,
+    pub(crate) slot_name: String,
+    pub(crate) start: Start,
     /// Further addresses at which a joining node asks where the members are.
-    pub seeds: Vec<HostPort>,
+    pub(crate) seeds: Vec<HostPort>,
     /// `None` unless a new cluster is to be a shard.
-    pub shard: Option<ShardOptions>,
+    pub(crate) shard: Option<ShardOptions>,
     /// The initial users, if this node's cluster has none yet.
-    pub users: UserLines,
+    pub(crate) users: UserLines,
     /// The file that ACL LOAD reads; empty without one.
-    pub acl_file: PathBuf,
+    pub(crate) acl_file: PathBuf,
     /// This node joins as an observer. Invariant: `start` then does not bootstrap a cluster.
-    pub observer: bool,
-    pub placement: PlacementRequest,
-    pub system_check: SystemCheck,
+    pub(crate) observer: bool,
+    pub(crate) placement: PlacementRequest,
+    pub(crate) system_check: SystemCheck,
     /// Absolute path of the configuration file.
-    pub config_file: Option<PathBuf>,
-    pub log_file: Option<String>,
+    pub(crate) config_file: Option<PathBuf>,
+    pub(crate) log_file: Option<String>,
     /// This process must exit when the process with this id does.
-    pub supervisor: Option<u32>,
+    pub(crate) supervisor: Option<u32>,
 }
 
 /// How a node bootstraps or joins its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Start {
+pub(crate) enum Start {
     /// Waits for RAFT.CLUSTER INIT or JOIN.
     Uninitialised,
     Init,
@@ -145,7 +145,7 @@ impl Start {
 
 /// What to do if the kernel settings differ from the recommended ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SystemCheck {
+pub(crate) enum SystemCheck {
     /// Log the differences and count them in INFO.
     Warn,
     /// Refuse to start.
@@ -156,18 +156,18 @@ pub enum SystemCheck {
 
 /// The user's options for thread placement.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PlacementRequest {
-    pub style: LayoutStyle,
-    pub cores_max: Option<usize>,
+pub(crate) struct PlacementRequest {
+    pub(crate) style: LayoutStyle,
+    pub(crate) cores_max: Option<usize>,
     /// Maximum number of net roles, unless `net_cores` places them explicitly.
-    pub nets_max: Option<usize>,
-    pub raft_core: Option<usize>,
-    pub apply_core: Option<usize>,
-    pub net_cores: Vec<usize>,
+    pub(crate) nets_max: Option<usize>,
+    pub(crate) raft_core: Option<usize>,
+    pub(crate) apply_core: Option<usize>,
+    pub(crate) net_cores: Vec<usize>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum LayoutStyle {
+pub(crate) enum LayoutStyle {
     #[default]
     Auto,
     Folded,
@@ -343,7 +343,7 @@ impl NodeConfig {
 
 impl NodeConfig {
     /// The path and permissions of the Unix socket, if one is configured.
-    pub fn unix_socket(&self) -> Option<(&Path, u32)> {
+    pub(crate) fn unix_socket(&self) -> Option<(&Path, u32)> {
         let path = Some(self.settings.text("unixsocket")).filter(|path| !path.is_empty())?;
         Some((Path::new(path), self.settings.unix_mode()?))
     }

@@ -10,11 +10,11 @@ use super::{
     ConfigError, DIRECTIVES, Directive, HttpPort, Kind, NodeConfig, Section, command_line,
 };
 
-pub fn all() -> impl Iterator<Item = (usize, &'static Directive)> {
+pub(crate) fn all() -> impl Iterator<Item = (usize, &'static Directive)> {
     DIRECTIVES.iter().enumerate()
 }
 
-pub fn command() -> clap::Command {
+pub(crate) fn command() -> clap::Command {
     clap::Command::new("node")
         .about("Run one node of a cluster")
         // If an option is repeated, the last value wins, as in Redis, unless its values add up.
@@ -63,7 +63,7 @@ pub fn command() -> clap::Command {
         .args(all().map(option))
 }
 
-pub fn option((_, directive): (usize, &'static Directive)) -> Arg {
+pub(crate) fn option((_, directive): (usize, &'static Directive)) -> Arg {
     let arg = Arg::new(directive.name)
         .long(directive.name)
         .help_heading(directive.section.heading())
@@ -94,7 +94,7 @@ pub fn option((_, directive): (usize, &'static Directive)) -> Arg {
 }
 
 /// The command-line values of these directives, each with its index in the table.
-pub fn overrides(
+pub(crate) fn overrides(
     matches: &ArgMatches,
     directives: impl Iterator<Item = (usize, &'static Directive)>,
 ) -> Vec<(usize, String)> {
@@ -111,7 +111,7 @@ pub fn overrides(
     values
 }
 
-pub fn config(matches: &ArgMatches) -> Result<NodeConfig, ConfigError> {
+pub(crate) fn config(matches: &ArgMatches) -> Result<NodeConfig, ConfigError> {
     let file = matches.get_one::<PathBuf>("file");
     let supervisor = matches.get_one::<u32>("supervisor").copied();
     let load = if supervisor.is_some() { NodeConfig::load_supervised } else { NodeConfig::load };
@@ -128,6 +128,6 @@ pub fn config(matches: &ArgMatches) -> Result<NodeConfig, ConfigError> {
 }
 
 /// What this process would load if it restarted now, or `None` if that is not valid.
-pub fn reread() -> Option<NodeConfig> {
+pub(crate) fn reread() -> Option<NodeConfig> {
     config(&command().try_get_matches_from(command_line().iter().skip(1)).ok()?).ok()
 }

@@ -15,19 +15,19 @@ use crate::sys::text_file;
 
 /// The node list, from the point of view of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PeerList {
+pub(crate) struct PeerList {
     /// The name that the list gives to this node.
-    pub own_name: Option<String>,
+    pub(crate) own_name: Option<String>,
     /// The client addresses of the other nodes.
-    pub others: Vec<HostPort>,
+    pub(crate) others: Vec<HostPort>,
 }
 
 /// The identity of this node, as far as it is known before the list is read.
-pub struct Own<'a> {
+pub(crate) struct Own<'a> {
     /// Empty if the node must be looked up by address.
-    pub name: &'a str,
-    pub client: &'a HostPort,
-    pub cluster_port: u16,
+    pub(crate) name: &'a str,
+    pub(crate) client: &'a HostPort,
+    pub(crate) cluster_port: u16,
 }
 
 /// Why the list of nodes cannot be used.
@@ -60,7 +60,7 @@ pub enum ListError {
 }
 
 /// The list of `--peers`: client addresses, including that of this node.
-pub fn of_addresses(addresses: &[HostPort], own: &Own<'_>) -> Result<PeerList, ListError> {
+pub(crate) fn of_addresses(addresses: &[HostPort], own: &Own<'_>) -> Result<PeerList, ListError> {
     check_distinct(addresses.iter().map(ToString::to_string))?;
     if !addresses.contains(own.client) {
         return Err(ListError::NotListed(own.client.to_string()));
@@ -70,7 +70,7 @@ pub fn of_addresses(addresses: &[HostPort], own: &Own<'_>) -> Result<PeerList, L
 }
 
 /// Reads the list in a file.
-pub fn of_file(path: &Path, own: &Own<'_>) -> Result<PeerList, ListError> {
+pub(crate) fn of_file(path: &Path, own: &Own<'_>) -> Result<PeerList, ListError> {
     parse(&text_file::read_lossy(path)?, own)
 }
 

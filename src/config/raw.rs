@@ -14,7 +14,7 @@ pub(super) fn byte_of(c: char) -> Option<u8> {
 }
 
 /// Encodes bytes as text. [`bytes`] is the inverse.
-pub fn text(bytes: &[u8]) -> String {
+pub(crate) fn text(bytes: &[u8]) -> String {
     escaped(bytes, char::is_control)
 }
 
@@ -38,7 +38,7 @@ fn escaped(bytes: &[u8], is_hidden: fn(char) -> bool) -> String {
 }
 
 /// Decodes the text of a setting to bytes.
-pub fn bytes(text: &str) -> Vec<u8> {
+pub(crate) fn bytes(text: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(text.len());
     for c in text.chars() {
         match byte_of(c) {

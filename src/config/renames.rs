@@ -6,7 +6,7 @@ use crate::engine::command::{CommandSpec, lookup, spec};
 
 /// The renamed and disabled commands.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Renames(Vec<Rename>);
+pub(crate) struct Renames(Vec<Rename>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Rename {
@@ -29,7 +29,7 @@ pub enum RenameError {
 
 impl Renames {
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
@@ -50,7 +50,7 @@ impl Renames {
     }
 
     /// The command that clients call by this name.
-    pub fn find(&self, name: &[u8]) -> Option<&'static CommandSpec> {
+    pub(crate) fn find(&self, name: &[u8]) -> Option<&'static CommandSpec> {
         match self.0.iter().find(|it| !name.is_empty() && it.new.eq_ignore_ascii_case(name)) {
             Some(rename) => lookup(rename.own.as_bytes()).map(spec),
             None => lookup(name).map(spec).filter(|it| self.0.iter().all(|to| to.own != it.name)),
@@ -58,7 +58,7 @@ impl Renames {
     }
 
     /// All renamed and disabled commands.
-    pub fn commands(&self) -> impl Iterator<Item = &'static CommandSpec> {
+    pub(crate) fn commands(&self) -> impl Iterator<Item = &'static CommandSpec> {
         self.0.iter().filter_map(|rename| lookup(rename.own.as_bytes()).map(spec))
     }
 }

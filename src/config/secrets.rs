@@ -11,7 +11,7 @@ use crate::sys;
 static GIVEN: OnceLock<Vec<OsString>> = OnceLock::new();
 
 /// Whether the value of a directive is, or can contain, a password.
-pub fn is_secret(name: &[u8]) -> bool {
+pub(crate) fn is_secret(name: &[u8]) -> bool {
     let directive = std::str::from_utf8(name).ok().and_then(find);
     directive.map(|index| DIRECTIVES[index].name).is_some_and(|name| {
         ["pass", "password", "secret"].iter().any(|end| name.ends_with(end))
@@ -28,7 +28,7 @@ pub(super) fn shown<'a>(name: &str, value: &'a str) -> &'a str {
 /// The original command line. The first call overwrites the secrets in the copy that `ps` shows.
 ///
 /// Precondition: the first call comes before there is a second thread.
-pub fn command_line() -> &'static [OsString] {
+pub(crate) fn command_line() -> &'static [OsString] {
     GIVEN.get_or_init(|| {
         let given: Vec<OsString> = std::env::args_os().collect();
         let words: Vec<&[u8]> = given.iter().map(|word| word.as_bytes()).collect();

@@ -37,14 +37,14 @@ pub struct Settings {
     pub(super) overridden: Vec<usize>,
     pub(super) renames: Renames,
     /// The keys loaded from the TLS directives. Clones of the settings share them.
-    pub locks: SharedKeys,
+    pub(crate) locks: SharedKeys,
 }
 
 /// A cluster-wide setting that a node's command line or file has set.
 pub(crate) struct ClusterOption {
-    pub name: &'static str,
-    pub text: String,
-    pub is_on_command_line: bool,
+    pub(crate) name: &'static str,
+    pub(crate) text: String,
+    pub(crate) is_on_command_line: bool,
 }
 
 /// Why CONFIG SET failed, with Redis's messages (without the `ERR`).
@@ -66,82 +66,82 @@ pub enum SettingError {
 /// change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tunables {
-    pub maxclients: usize,
+    pub(crate) maxclients: usize,
     /// `None`: idle clients are never closed.
-    pub timeout: Option<Duration>,
-    pub tcp_keepalive: Option<Duration>,
-    pub requirepass: String,
+    pub(crate) timeout: Option<Duration>,
+    pub(crate) tcp_keepalive: Option<Duration>,
+    pub(crate) requirepass: String,
     /// The password of the Sentinel port; `None` if that port uses the cluster's users.
-    pub sentinel_requirepass: Option<String>,
-    pub renames: Renames,
+    pub(crate) sentinel_requirepass: Option<String>,
+    pub(crate) renames: Renames,
     /// Only clients on this machine are served while the default user has no password.
-    pub protected_mode: bool,
+    pub(crate) protected_mode: bool,
     /// New users may use all channels.
-    pub acl_all_channels: bool,
-    pub acllog_max_len: usize,
+    pub(crate) acl_all_channels: bool,
+    pub(crate) acllog_max_len: usize,
     /// The user for requests to other nodes; empty for the default user.
-    pub masteruser: String,
-    pub masterauth: String,
+    pub(crate) masteruser: String,
+    pub(crate) masterauth: String,
     /// Replaces the configured password for requests to other nodes, after a rotation by ACL.
     pub(crate) rotated_password: Option<String>,
-    pub locks: SharedKeys,
-    pub proto_max_bulk_len: usize,
+    pub(crate) locks: SharedKeys,
+    pub(crate) proto_max_bulk_len: usize,
     /// 0: never.
-    pub busy_reply_ms: u64,
-    pub client_query_buffer_limit: usize,
+    pub(crate) busy_reply_ms: u64,
+    pub(crate) client_query_buffer_limit: usize,
     pub(crate) is_query_buffer_limit_set: bool,
-    pub client_output_buffer_limit: OutputLimits,
+    pub(crate) client_output_buffer_limit: OutputLimits,
     pub(crate) replica_modules: Modules,
     /// Bytes that the buffers of all clients may take together.
-    pub maxmemory_clients: Option<u64>,
-    pub tracking_table_max_keys: usize,
-    pub uncommitted_bytes_max: usize,
-    pub no_leader_timeout: Duration,
+    pub(crate) maxmemory_clients: Option<u64>,
+    pub(crate) tracking_table_max_keys: usize,
+    pub(crate) uncommitted_bytes_max: usize,
+    pub(crate) no_leader_timeout: Duration,
     /// How long a stopping node waits until enough other nodes hold the data; `None`: as long as a
     /// replacement makes progress.
-    pub shutdown_timeout: Option<Duration>,
+    pub(crate) shutdown_timeout: Option<Duration>,
     /// How long a stopping node waits for notified clients to reconnect elsewhere.
     pub(crate) moving_timeout: Duration,
     pub(crate) moving_endpoint: MovingEndpoint,
     pub(crate) moving_libraries: MovingLibraries,
     /// Leave the cluster on SIGTERM.
-    pub leave_on_terminate: bool,
+    pub(crate) leave_on_terminate: bool,
     /// A voter that is unreachable for longer is treated as dead; `None`: never.
-    pub silent_voter_timeout: Option<Duration>,
+    pub(crate) silent_voter_timeout: Option<Duration>,
     /// Recover from a lost majority automatically once the lost voters are known to be dead.
-    pub recovers_by_itself: bool,
+    pub(crate) recovers_by_itself: bool,
     /// The cluster stays at its level while this node leads.
-    pub holds_level: bool,
-    pub election_timeout: Duration,
+    pub(crate) holds_level: bool,
+    pub(crate) election_timeout: Duration,
     /// The time between heartbeats.
-    pub request_timeout: Duration,
-    pub quorum_reads: bool,
-    pub read_leases: bool,
+    pub(crate) request_timeout: Duration,
+    pub(crate) quorum_reads: bool,
+    pub(crate) read_leases: bool,
     pub(crate) auto_read_leases: bool,
     pub(crate) split_transactions: bool,
     pub(crate) leader_priority: u64,
     pub(crate) hands_over_if_slow: bool,
-    pub log_max_cache_size: usize,
+    pub(crate) log_max_cache_size: usize,
     /// `None`: no limit.
-    pub log_max_entries: Option<u64>,
+    pub(crate) log_max_entries: Option<u64>,
     pub(crate) snapshot_interval: SnapshotInterval,
-    pub append_req_max_count: usize,
-    pub append_req_max_size: usize,
-    pub reconnect_interval: Duration,
-    pub loglevel: Level,
+    pub(crate) append_req_max_count: usize,
+    pub(crate) append_req_max_size: usize,
+    pub(crate) reconnect_interval: Duration,
+    pub(crate) loglevel: Level,
     /// A command that takes at least this long is logged as slow; negative: none is.
-    pub log_slower_than_micros: i64,
+    pub(crate) log_slower_than_micros: i64,
     /// A longer request or reply is logged as large; negative: none is.
-    pub log_request_larger_than: i64,
-    pub log_reply_larger_than: i64,
+    pub(crate) log_request_larger_than: i64,
+    pub(crate) log_reply_larger_than: i64,
     /// The maximum numbers of logged slow commands, large requests and large replies.
-    pub command_log_len_max: [usize; 3],
+    pub(crate) command_log_len_max: [usize; 3],
     /// 0: spikes of latency are not recorded.
-    pub latency_monitor_threshold_ms: u64,
-    pub latency_tracking: bool,
+    pub(crate) latency_monitor_threshold_ms: u64,
+    pub(crate) latency_tracking: bool,
     /// Short scripts may run in the bytecode evaluator.
-    pub script_evaluator: bool,
-    pub defrag: super::DefragSettings,
+    pub(crate) script_evaluator: bool,
+    pub(crate) defrag: super::DefragSettings,
 }
 
 /// The meaning of `raft.snapshot-interval`.
@@ -194,7 +194,7 @@ impl Settings {
 
     /// Name and value of every directive that matches one of the patterns, each name once. For a
     /// pattern without special characters the name is returned as it was given, as in Redis.
-    pub fn matching(&self, patterns: &[&[u8]]) -> Vec<(String, String)> {
+    pub(crate) fn matching(&self, patterns: &[&[u8]]) -> Vec<(String, String)> {
         let mut found: Vec<(String, String)> = Vec::new();
         let candidates: BTreeSet<usize> = match patterns.iter().any(|it| is_glob(it)) {
             true => (0..DIRECTIVES.len()).collect(),
@@ -229,7 +229,7 @@ impl Settings {
 
     /// Changes several directives of a running node atomically. Cluster-wide settings are only
     /// validated, and are returned for the caller to propose.
-    pub fn set_all<'a>(
+    pub(crate) fn set_all<'a>(
         &mut self,
         changes: &[(&'a str, &'a str)],
     ) -> Result<Vec<(&'a str, &'a str)>, SettingError> {
@@ -287,7 +287,7 @@ impl Settings {
 
     /// This node's non-default values for the cluster-wide settings. A new cluster starts with its
     /// first leader's values.
-    pub fn brought(&self) -> Vec<(&'static str, String)> {
+    pub(crate) fn brought(&self) -> Vec<(&'static str, String)> {
         let default = settings::Settings::default();
         let values = self.values.iter().filter_map(|value| match value {
             Value::OfCluster(own) if *own != default.value_of(own.key()) => {
@@ -319,7 +319,7 @@ impl Settings {
     /// added to the earlier ones, unless it is empty.
     ///
     /// Precondition: `index` is a valid index into the table.
-    pub fn preset(&mut self, index: usize, text: &str) -> Result<(), ValueError> {
+    pub(crate) fn preset(&mut self, index: usize, text: &str) -> Result<(), ValueError> {
         let directive = &DIRECTIVES[index];
         let is_known = directive.kind != Kind::Module || self.load_module(text)?;
         let is_applied = match directive.parse(&self.values[index], text) {
@@ -372,7 +372,7 @@ impl Settings {
     }
 
     /// The startup log messages about directives that have no effect.
-    pub fn remarks(&self) -> Vec<(log::Level, String)> {
+    pub(crate) fn remarks(&self) -> Vec<(log::Level, String)> {
         let mut remarks = self.explicit.remarks();
         if self.has_redis_nodes_file() {
             let text = "cluster-config-file is ignored: nodes keep the cluster's state in memory";
@@ -402,7 +402,7 @@ impl Settings {
     /// Lowers `maxclients` on a machine that does not allow as many clients.
     ///
     /// Precondition: `clients` is above 0 and below the current value.
-    pub fn lower_maxclients(&mut self, clients: u64) {
+    pub(crate) fn lower_maxclients(&mut self, clients: u64) {
         let index = find("maxclients").expect("invariant: the table has maxclients");
         let clients = i64::try_from(clients).expect("invariant: it is below the current i64 value");
         assert!(clients > 0);

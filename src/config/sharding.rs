@@ -69,12 +69,12 @@ pub(super) static SHARDING: &[D] = &[
 
 /// How a new cluster becomes a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ShardOptions {
+pub(crate) struct ShardOptions {
     /// Empty for a RedisRaft shard without slots, which is named after its cluster id.
-    pub name: String,
-    pub seeds: Vec<HostPort>,
-    pub initial_shards: Vec<String>,
-    pub initial_slots: SlotSet,
+    pub(crate) name: String,
+    pub(crate) seeds: Vec<HostPort>,
+    pub(crate) initial_shards: Vec<String>,
+    pub(crate) initial_slots: SlotSet,
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -64,7 +64,7 @@ pub enum Kind {
 
 impl Kind {
     /// Whether a line in the file may have several arguments, like `bind`.
-    pub fn takes_words(self) -> bool {
+    pub(crate) fn takes_words(self) -> bool {
         matches!(
             self,
             Kind::Cpus { .. }
@@ -203,7 +203,7 @@ pub enum Conflict {
 
 /// A parsed value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Value {
+pub(crate) enum Value {
     Boolean(bool),
     Number(i64),
     Text(String),
@@ -216,14 +216,14 @@ pub enum Value {
 
 /// An address to listen on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BindAddress {
-    pub ip: IpAddr,
-    pub presence: Presence,
+pub(crate) struct BindAddress {
+    pub(crate) ip: IpAddr,
+    pub(crate) presence: Presence,
 }
 
 /// Whether an address must belong to this machine. One written as `-::1` may be absent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Presence {
+pub(crate) enum Presence {
     Required,
     Optional,
 }
@@ -231,8 +231,8 @@ pub enum Presence {
 /// An address to connect to. A name is resolved when it is used.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct HostPort {
-    pub host: String,
-    pub port: u16,
+    pub(crate) host: String,
+    pub(crate) port: u16,
 }
 
 impl HostPort {
@@ -249,27 +249,27 @@ impl fmt::Display for HostPort {
 
 /// Limits on a client's queued reply bytes. 0 means no limit, as in Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OutputLimit {
+pub(crate) struct OutputLimit {
     /// A client above this limit is disconnected immediately.
-    pub hard: u64,
+    pub(crate) hard: u64,
     /// A client that stays above this limit for `soft_seconds` is disconnected.
-    pub soft: u64,
-    pub soft_seconds: u64,
+    pub(crate) soft: u64,
+    pub(crate) soft_seconds: u64,
 }
 
 /// The limits of each class of clients. The defaults are Redis's own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OutputLimits {
-    pub normal: OutputLimit,
+pub(crate) struct OutputLimits {
+    pub(crate) normal: OutputLimit,
     /// For clients that have sent SYNC or PSYNC.
-    pub replica: OutputLimit,
+    pub(crate) replica: OutputLimit,
     /// For subscribers.
-    pub pubsub: OutputLimit,
+    pub(crate) pubsub: OutputLimit,
 }
 
 impl OutputLimits {
     /// The lowest hard limit; `None` if no class has one.
-    pub fn least_hard(&self) -> Option<u64> {
+    pub(crate) fn least_hard(&self) -> Option<u64> {
         [self.normal.hard, self.pubsub.hard].into_iter().filter(|hard| *hard > 0).min()
     }
 }
@@ -285,17 +285,17 @@ impl Default for OutputLimits {
 }
 
 /// The kernel's own limit of CPU numbers in an affinity mask (`CPU_SETSIZE`).
-pub const CPU_MAX: usize = 1023;
+pub(crate) const CPU_MAX: usize = 1023;
 
 /// The maximum length of a DNS name.
 const HOST_BYTES_MAX: usize = 253;
 
 /// Redis's limit of the addresses in `bind`.
-pub const ADDRESSES_MAX: usize = 16;
+pub(crate) const ADDRESSES_MAX: usize = 16;
 
 impl Value {
     /// Parses a replacement for this value. Parts that `text` omits keep their current value.
-    pub fn changed(&self, kind: Kind, text: &str) -> Result<Self, ValueError> {
+    pub(crate) fn changed(&self, kind: Kind, text: &str) -> Result<Self, ValueError> {
         match self {
             Value::OutputLimit(limits) => output_limits(text, *limits).map(Value::OutputLimit),
             Value::OfCluster(old) => {
@@ -305,7 +305,7 @@ impl Value {
         }
     }
 
-    pub fn parse(kind: Kind, text: &str) -> Result<Self, ValueError> {
+    pub(crate) fn parse(kind: Kind, text: &str) -> Result<Self, ValueError> {
         let text = &*kind.without_unit(text)?;
         let number = || kind.scalar().expect("invariant: the kind is scalar").parse(text);
         match kind {
@@ -375,7 +375,7 @@ impl fmt::Display for BindAddress {
 }
 
 /// Writes `items` with `separator` between them.
-pub fn list<T: fmt::Display>(
+pub(crate) fn list<T: fmt::Display>(
     f: &mut fmt::Formatter<'_>,
     items: impl Iterator<Item = T>,
     separator: &str,
@@ -404,7 +404,7 @@ fn bytes_or_share(text: &str) -> Result<String, ValueError> {
 }
 
 /// Parses percentages.
-pub fn percentiles(text: &str) -> Result<Vec<f64>, ValueError> {
+pub(crate) fn percentiles(text: &str) -> Result<Vec<f64>, ValueError> {
     let percentile = |word| match str::parse::<f64>(word) {
         Ok(percent) if (0.0..=100.0).contains(&percent) => Ok(percent),
         _ => Err(ValueError::NotPercentiles),
@@ -502,15 +502,15 @@ fn is_name(text: &str) -> bool {
 
 /// The parts of a node's address that were given.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Announced {
-    pub host: String,
-    pub port: Option<u16>,
-    pub cluster_port: Option<u16>,
+pub(crate) struct Announced {
+    pub(crate) host: String,
+    pub(crate) port: Option<u16>,
+    pub(crate) cluster_port: Option<u16>,
 }
 
 /// Splits `host`, `host:port` or an IP address into its parts. A cluster port may follow an `@`, as
 /// in CLUSTER NODES.
-pub fn announce(text: &str) -> Result<Announced, ValueError> {
+pub(crate) fn announce(text: &str) -> Result<Announced, ValueError> {
     let (place, cluster_port) = match text.rsplit_once('@') {
         Some((place, port)) => (place, Some(port_number(port)?)),
         None => (text, None),

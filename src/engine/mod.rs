@@ -15,11 +15,11 @@ pub(crate) mod run;
 pub mod script;
 pub mod state;
 #[cfg(test)]
-pub mod testing;
-pub mod types;
+pub(crate) mod testing;
+pub(crate) mod types;
 
-pub use keyspace::WARM_RUN;
+pub(crate) use run::Quota;
 pub(crate) use run::SharedReplies;
-pub use run::{Engine, Panics, Progress, Quota, Ran};
-pub use state::replicated::Replicated;
-pub use state::stats::{CommandStats, EngineStats, count_error};
+pub use run::{Engine, Ran};
+pub(crate) use state::replicated::Replicated;
+pub(crate) use state::stats::{CommandStats, count_error};

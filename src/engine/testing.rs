@@ -15,10 +15,10 @@ use crate::level::Level;
 use crate::numbers::MemberId;
 
 /// The initial clock of a test engine. The value is arbitrary.
-pub const START_MS: u64 = 1_700_000_000_000;
+pub(crate) const START_MS: u64 = 1_700_000_000_000;
 
 /// An empty engine at its first entry.
-pub fn engine() -> Engine {
+pub(crate) fn engine() -> Engine {
     let mut engine = Engine::new(1);
     engine.set_level(Level::HIGHEST);
     engine.begin_entry(1, START_MS);
@@ -35,12 +35,12 @@ pub(crate) fn relocating_hooks() -> MemoryHooks {
 }
 
 /// Runs a command, given as separate arguments, in database 0 and returns its reply.
-pub fn run_words(engine: &mut Engine, protocol: Protocol, args: &[&[u8]]) -> Vec<u8> {
+pub(crate) fn run_words(engine: &mut Engine, protocol: Protocol, args: &[&[u8]]) -> Vec<u8> {
     run_words_in(engine, 0, protocol, args)
 }
 
 /// Like [`run_words`], in the given database.
-pub fn run_words_in(
+pub(crate) fn run_words_in(
     engine: &mut Engine,
     database: u8,
     protocol: Protocol,
@@ -56,7 +56,7 @@ pub fn run_words_in(
 
 /// Runs a command line. Arguments are separated by spaces. A double-quoted argument may contain
 /// spaces and the escapes `\r \n \t \0 \" \\ \xHH`.
-pub fn run_line(engine: &mut Engine, protocol: Protocol, line: &str) -> Vec<u8> {
+pub(crate) fn run_line(engine: &mut Engine, protocol: Protocol, line: &str) -> Vec<u8> {
     let words = words(line);
     let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
     run_words(engine, protocol, &words)
@@ -64,18 +64,18 @@ pub fn run_line(engine: &mut Engine, protocol: Protocol, line: &str) -> Vec<u8> 
 
 /// Asserts the RESP2 reply to a command line, as in `check(&mut engine, "SET k v", "+OK\r\n")`.
 #[track_caller]
-pub fn check(engine: &mut Engine, line: &str, expected: &str) {
+pub(crate) fn check(engine: &mut Engine, line: &str, expected: &str) {
     check_bytes(engine, Protocol::Resp2, line, expected.as_bytes());
 }
 
 /// Asserts the RESP3 reply to a command line.
 #[track_caller]
-pub fn check3(engine: &mut Engine, line: &str, expected: &str) {
+pub(crate) fn check3(engine: &mut Engine, line: &str, expected: &str) {
     check_bytes(engine, Protocol::Resp3, line, expected.as_bytes());
 }
 
 #[track_caller]
-pub fn check_bytes(engine: &mut Engine, protocol: Protocol, line: &str, expected: &[u8]) {
+pub(crate) fn check_bytes(engine: &mut Engine, protocol: Protocol, line: &str, expected: &[u8]) {
     let got = run_line(engine, protocol, line);
     assert!(
         got == expected,
@@ -87,21 +87,21 @@ pub fn check_bytes(engine: &mut Engine, protocol: Protocol, line: &str, expected
 
 /// Asserts RESP2 replies to command lines, one after the other on one engine.
 #[track_caller]
-pub fn check_all(engine: &mut Engine, cases: &[(&str, &str)]) {
+pub(crate) fn check_all(engine: &mut Engine, cases: &[(&str, &str)]) {
     for (line, expected) in cases {
         check(engine, line, expected);
     }
 }
 
 /// The lines of a RESP2 reply, joined by spaces, without the lengths of arrays and strings.
-pub fn flat(engine: &mut Engine, line: &str) -> String {
+pub(crate) fn flat(engine: &mut Engine, line: &str) -> String {
     let reply = String::from_utf8(run_line(engine, Protocol::Resp2, line)).unwrap();
     let is_shown = |line: &&str| !line.starts_with(['*', '$']) || line.ends_with("-1");
     reply.lines().filter(is_shown).collect::<Vec<_>>().join(" ")
 }
 
 /// EXEC with these commands.
-pub fn transaction(commands: &[Vec<Vec<u8>>]) -> Batch {
+pub(crate) fn transaction(commands: &[Vec<Vec<u8>>]) -> Batch {
     let (mut queued, mut batch) = (Batch::default(), Batch::default());
     for command in commands {
         let arguments: Vec<&[u8]> = command[1..].iter().map(Vec::as_slice).collect();
@@ -113,7 +113,7 @@ pub fn transaction(commands: &[Vec<Vec<u8>>]) -> Batch {
 }
 
 /// Runs a batch, and returns its replies.
-pub fn run_batch(engine: &mut Engine, batch: &Batch, bound: ReplyBound) -> String {
+pub(crate) fn run_batch(engine: &mut Engine, batch: &Batch, bound: ReplyBound) -> String {
     let (mut reply, mut commands) = (Reply::default(), batch.commands());
     reply.set_bound(bound);
     let (now_ms, mut random) = (engine.keyspace.clock_ms(), Random::new(1));
@@ -122,7 +122,7 @@ pub fn run_batch(engine: &mut Engine, batch: &Batch, bound: ReplyBound) -> Strin
 }
 
 /// Applies a batch as a node does, and returns its replies.
-pub fn apply(engine: &mut Engine, batch: &Batch) -> String {
+pub(crate) fn apply(engine: &mut Engine, batch: &Batch) -> String {
     advance(engine, 0);
     engine.begin_batch(MemberId(1));
     let reply = run_batch(engine, batch, ReplyBound::None);
@@ -132,7 +132,7 @@ pub fn apply(engine: &mut Engine, batch: &Batch) -> String {
 }
 
 /// Applies one command of a session.
-pub fn send(engine: &mut Engine, session: usize, args: &[Vec<u8>]) -> String {
+pub(crate) fn send(engine: &mut Engine, session: usize, args: &[Vec<u8>]) -> String {
     let arguments: Vec<&[u8]> = args[1..].iter().map(Vec::as_slice).collect();
     let caller = Caller { session: session as u64, protocol: Protocol::Resp2 };
     let mut batch = Batch::default();
@@ -141,14 +141,14 @@ pub fn send(engine: &mut Engine, session: usize, args: &[Vec<u8>]) -> String {
 }
 
 /// Runs command lines as one transaction, and returns its reply.
-pub fn exec(engine: &mut Engine, lines: &[&str]) -> String {
+pub(crate) fn exec(engine: &mut Engine, lines: &[&str]) -> String {
     let commands: Vec<_> = lines.iter().map(|line| words(line)).collect();
     run_batch(engine, &transaction(&commands), ReplyBound::None)
 }
 
 /// Runs the snapshot iterator to completion, and returns the database, key and digest of each
 /// entry, sorted.
-pub fn walked(engine: &mut Engine) -> Vec<(u8, Vec<u8>, u128)> {
+pub(crate) fn walked(engine: &mut Engine) -> Vec<(u8, Vec<u8>, u128)> {
     let mut walked = Vec::new();
     let mut visit = |database, entry: EntryRef<'_>| {
         walked.push((database, entry.key.to_vec(), Keyspace::digest_of_value(entry)));
@@ -160,7 +160,7 @@ pub fn walked(engine: &mut Engine) -> Vec<(u8, Vec<u8>, u128)> {
 }
 
 /// The commands recorded for Redis replicas, with or without those for field and member TTLs.
-pub fn take_effects(engine: &mut Engine, with_ttls: bool) -> Vec<Vec<Vec<u8>>> {
+pub(crate) fn take_effects(engine: &mut Engine, with_ttls: bool) -> Vec<Vec<Vec<u8>>> {
     let recorded = engine.keyspace.effects().unwrap().take().unwrap();
     let bytes = recorded.parts_with(with_ttls, with_ttls).collect::<Vec<_>>().concat();
     let (mut rest, mut commands) = (&bytes[..], Vec::new());
@@ -172,7 +172,7 @@ pub fn take_effects(engine: &mut Engine, with_ttls: bool) -> Vec<Vec<Vec<u8>>> {
 }
 
 /// Runs the recorded effects on a replica, and returns the size of their arguments.
-pub fn replicate(source: &mut Engine, replica: &mut Engine) -> usize {
+pub(crate) fn replicate(source: &mut Engine, replica: &mut Engine) -> usize {
     let (commands, mut database) = (take_effects(source, true), 0);
     for command in &commands {
         match &command.iter().map(Vec::as_slice).collect::<Vec<_>>()[..] {
@@ -188,14 +188,14 @@ pub fn replicate(source: &mut Engine, replica: &mut Engine) -> usize {
 }
 
 /// Advances the engine's clock with a new log entry.
-pub fn advance(engine: &mut Engine, millis: u64) {
+pub(crate) fn advance(engine: &mut Engine, millis: u64) {
     let at_ms = engine.keyspace.log_clock_ms() + millis;
     let index = engine.keyspace.entry_index() + 1;
     engine.begin_entry(index, at_ms);
 }
 
 /// Splits a command line into arguments, as [`run_line`] does.
-pub fn words(line: &str) -> Vec<Vec<u8>> {
+pub(crate) fn words(line: &str) -> Vec<Vec<u8>> {
     let mut words = Vec::new();
     let mut bytes = line.bytes().peekable();
     loop {

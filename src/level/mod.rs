@@ -80,7 +80,7 @@ use std::fmt;
 
 use crate::numbers::{Seq, Stream};
 
-pub use rise::{Obstacle, Party, next};
+pub(crate) use rise::{Obstacle, Party, next};
 
 /// A level, which includes all features of lower levels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -88,7 +88,7 @@ pub struct Level(u32);
 
 /// A feature that the lowest level lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Feature {
+pub(crate) enum Feature {
     /// Members prove the cluster's key in each handshake on the cluster port.
     ClusterKey,
     /// CLIENT PAUSE also holds on a member that joins or returns during the pause.
@@ -101,7 +101,7 @@ pub enum Feature {
 
 /// The Redis version whose options and results a cluster has. Scripts can store it, so changing it
 /// needs a level.
-pub const REDIS_VERSION: &str = "8.8.0";
+pub(crate) const REDIS_VERSION: &str = "8.8.0";
 
 /// The announcement channel for the cluster level.
 pub const LEVELS: Stream = 0;
@@ -113,17 +113,17 @@ pub const CHECKS: Stream = 1;
 pub const RETURNS: Stream = 2;
 
 /// The announcement channel for the highest index that all members have.
-pub const RECEIVED: Stream = 3;
+pub(crate) const RECEIVED: Stream = 3;
 
 /// The announcement channel for the duration of read leases.
-pub const LEASES: Stream = 4;
+pub(crate) const LEASES: Stream = 4;
 
 /// The announcement channel for what a recovery adds to the log: a quarantined request, and a
 /// shard's new incarnation.
-pub const QUARANTINED: Stream = 8;
+pub(crate) const QUARANTINED: Stream = 8;
 
 /// The announcement channel for the steps in which a shard deletes the keys of lost slots.
-pub const DELETIONS: Stream = 9;
+pub(crate) const DELETIONS: Stream = 9;
 
 /// The announcement channels for the sums of the cluster clock's steps in each direction, in
 /// milliseconds ([`Feature::ClockSteps`]).
@@ -148,7 +148,7 @@ impl Level {
     pub const HIGHEST: Self = Self(9);
 
     /// The first version with this level.
-    pub fn first_version(self) -> String {
+    pub(crate) fn first_version(self) -> String {
         format!("0.{self}.0")
     }
 
@@ -163,12 +163,12 @@ impl Level {
     }
 
     /// The level as it is written into a hello.
-    pub fn to_hello(self) -> u32 {
+    pub(crate) fn to_hello(self) -> u32 {
         self.0
     }
 
     /// Reads the last announcement of a log. A log without one is below [`Self::LOWEST`].
-    pub fn announced(number: Seq) -> Self {
+    pub(crate) fn announced(number: Seq) -> Self {
         Self::from_hello(u32::try_from(number.0).unwrap_or(u32::MAX))
     }
 
@@ -181,13 +181,13 @@ impl Level {
     }
 
     #[inline]
-    pub fn has(self, feature: Feature) -> bool {
+    pub(crate) fn has(self, feature: Feature) -> bool {
         feature.level() <= self
     }
 
     /// The error for a joining node that supports only level `theirs`, if that is too low for this
     /// cluster level.
-    pub fn refuse_member(self, theirs: Self) -> Option<String> {
+    pub(crate) fn refuse_member(self, theirs: Self) -> Option<String> {
         (theirs < self).then(|| {
             format!(
                 "this cluster was upgraded to level {self}, but this node only supports level \
@@ -197,7 +197,7 @@ impl Level {
     }
 
     /// The error for `what`, which requires level `since`, if this cluster level is too low.
-    pub fn refuse(self, since: Self, what: &str) -> Option<String> {
+    pub(crate) fn refuse(self, since: Self, what: &str) -> Option<String> {
         (self < since).then(|| {
             format!(
                 "ERR {what} works once all nodes of the cluster are upgraded: it needs level \
@@ -209,7 +209,7 @@ impl Level {
 
 impl Feature {
     /// The level that introduced the feature.
-    pub const fn level(self) -> Level {
+    pub(crate) const fn level(self) -> Level {
         Level::HIGHEST
     }
 }

@@ -7,7 +7,7 @@ use crate::numbers::MemberId;
 
 /// What the leader knows about another node's level.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Party {
+pub(crate) enum Party {
     /// A member with the level of its link; `None` without a link.
     Member(MemberId, Option<Level>),
     /// A member that left recently and may return with the same binary.
@@ -16,7 +16,7 @@ pub enum Party {
 
 /// Why the level cannot be raised.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Obstacle {
+pub(crate) enum Obstacle {
     /// `raft.upgrade hold`
     Setting,
     Silent(MemberId),
@@ -30,7 +30,7 @@ pub enum Obstacle {
 }
 
 /// The level to raise the cluster to. `Ok(None)` if it is already at this binary's highest level.
-pub fn next(now: Level, others: &[Party], is_held: bool) -> Result<Option<Level>, Obstacle> {
+pub(crate) fn next(now: Level, others: &[Party], is_held: bool) -> Result<Option<Level>, Obstacle> {
     if now >= Level::HIGHEST {
         return Ok(None);
     }

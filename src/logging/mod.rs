@@ -21,7 +21,7 @@ use self::file::LogFile;
 use self::writer::Writer;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Level {
+pub(crate) enum Level {
     Debug,
     Verbose,
     Notice,
@@ -31,7 +31,7 @@ pub enum Level {
 /// The node's state at the time of a record, shown by a letter after the process id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub enum Role {
+pub(crate) enum Role {
     /// Not yet a member of a cluster, or no longer one.
     Node = b'N',
     Follower = b'F',
@@ -47,13 +47,13 @@ static STDERR: OnceLock<Writer> = OnceLock::new();
 static FILE: OnceLock<Writer> = OnceLock::new();
 
 impl Level {
-    pub fn parse(name: &str) -> Option<Self> {
+    pub(crate) fn parse(name: &str) -> Option<Self> {
         [Level::Debug, Level::Verbose, Level::Notice, Level::Warning]
             .into_iter()
             .find(|level| level.name().eq_ignore_ascii_case(name))
     }
 
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Level::Debug => "debug",
             Level::Verbose => "verbose",
@@ -84,7 +84,7 @@ impl Level {
 /// Starts the log. It is appended to `file`, or goes to stderr without one.
 ///
 /// Precondition: called once in a process.
-pub fn start(level: Level, file: Option<&str>) -> io::Result<()> {
+pub(crate) fn start(level: Level, file: Option<&str>) -> io::Result<()> {
     // Panics go to stderr in any case.
     let stderr = started(&STDERR, io::stderr(), dropped_record)?;
     let writer = match file {
@@ -98,28 +98,28 @@ pub fn start(level: Level, file: Option<&str>) -> io::Result<()> {
     Ok(())
 }
 
-pub fn set_level(level: Level) {
+pub(crate) fn set_level(level: Level) {
     log::set_max_level(level.filter());
 }
 
-pub fn set_role(role: Role) {
+pub(crate) fn set_role(role: Role) {
     ROLE.store(role as u8, Ordering::Relaxed);
 }
 
 /// Prints a line to stdout, and waits for it like [`flush`].
-pub fn print_line(text: &str) {
+pub(crate) fn print_line(text: &str) {
     // Programs parse stdout, so it gets no report of dropped lines.
     print(&STDOUT, io::stdout, |_| String::new(), text);
 }
 
 /// Prints a line to stderr, after all that has been logged, and waits for it like [`flush`].
-pub fn print_error(text: &str) {
+pub(crate) fn print_error(text: &str) {
     flush();
     print(&STDERR, io::stderr, dropped_record, text);
 }
 
 /// Queues the report of a panic for stderr, and for the log file if there is one.
-pub fn report_panic(text: &str) {
+pub(crate) fn report_panic(text: &str) {
     let line = format!("{text}\n");
     if let Some(file) = FILE.get() {
         file.write(line.clone());
@@ -131,7 +131,7 @@ pub fn report_panic(text: &str) {
 }
 
 /// Waits until all queued lines are written, but not for long if an output is stalled.
-pub fn flush() {
+pub(crate) fn flush() {
     for writer in [&FILE, &STDERR].into_iter().filter_map(OnceLock::get) {
         // A failure of the log cannot be reported anywhere.
         let _flushed = writer.flush();
@@ -140,13 +140,13 @@ pub fn flush() {
 
 /// Aborts the process after a [`flush`].
 #[cold]
-pub fn abort() -> ! {
+pub(crate) fn abort() -> ! {
     flush();
     std::process::abort()
 }
 
 /// The number of lines that were lost because the log's queue was full or a write failed.
-pub fn dropped_lines() -> u64 {
+pub(crate) fn dropped_lines() -> u64 {
     FILE.get().or(STDERR.get()).map_or(0, Writer::dropped)
 }
 

@@ -1,9 +1,9 @@
 //! Networking: sockets, client request parsing, and the peer protocol.
 
 pub mod frame;
-pub mod peer;
-pub mod resolve;
+pub(crate) mod peer;
+pub(crate) mod resolve;
 pub mod resp;
 pub mod ring;
-pub mod socket;
-pub mod unix;
+pub(crate) mod socket;
+pub(crate) mod unix;

@@ -11,7 +11,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use crate::base::address::split;
 
 /// A member's announced host name, and its IP address according to the cluster.
-pub type LearnedHost = (String, IpAddr);
+pub(crate) type LearnedHost = (String, IpAddr);
 
 /// At most one entry per member.
 static LEARNED: Mutex<Vec<LearnedHost>> = Mutex::new(Vec::new());
@@ -23,7 +23,7 @@ static PINNED: Mutex<Vec<(String, SocketAddr)>> = Mutex::new(Vec::new());
 pub(crate) struct Pinned(String);
 
 impl Pinned {
-    pub fn new(address: &str, found: SocketAddr) -> Self {
+    pub(crate) fn new(address: &str, found: SocketAddr) -> Self {
         pinned().push((address.to_owned(), found));
         Self(address.to_owned())
     }
@@ -39,34 +39,34 @@ fn pinned() -> MutexGuard<'static, Vec<(String, SocketAddr)>> {
     PINNED.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-pub fn set_learned_hosts(hosts: Vec<LearnedHost>) {
+pub(crate) fn set_learned_hosts(hosts: Vec<LearnedHost>) {
     *LEARNED.lock().unwrap_or_else(PoisonError::into_inner) = hosts;
 }
 
-pub fn learned_hosts() -> Vec<LearnedHost> {
+pub(crate) fn learned_hosts() -> Vec<LearnedHost> {
     LEARNED.lock().unwrap_or_else(PoisonError::into_inner).clone()
 }
 
 /// The socket address of `host:port`, if the address of that host has been learned.
-pub fn learned(address: &str) -> Option<SocketAddr> {
+pub(crate) fn learned(address: &str) -> Option<SocketAddr> {
     let (host, port) = split(address)?;
     let hosts = LEARNED.lock().unwrap_or_else(PoisonError::into_inner);
     hosts.iter().find(|(name, _)| name == host).map(|(_, ip)| SocketAddr::new(*ip, port))
 }
 
 /// The host of `host:port`, unless it is an IP address.
-pub fn host_name(address: &str) -> Option<&str> {
+pub(crate) fn host_name(address: &str) -> Option<&str> {
     split(address).map(|(host, _)| host).filter(|host| host.parse::<IpAddr>().is_err())
 }
 
 /// All socket addresses of `host:port`, in the system's preferred order, or an empty list if
 /// resolution fails. Blocks during the lookup.
-pub fn resolve(address: &str) -> Vec<SocketAddr> {
+pub(crate) fn resolve(address: &str) -> Vec<SocketAddr> {
     look_up(address).unwrap_or_default()
 }
 
 /// Like [`resolve`], but returns an error instead of an empty list.
-pub fn look_up(address: &str) -> io::Result<Vec<SocketAddr>> {
+pub(crate) fn look_up(address: &str) -> io::Result<Vec<SocketAddr>> {
     if let Ok(address) = address.parse() {
         return Ok(vec![address]);
     }

@@ -14,21 +14,21 @@ const KEEPALIVE: Duration = Duration::from_secs(300);
 
 /// A connection is closed if its peer acknowledges nothing for this long. Elections do not wait for
 /// this timeout, but it allows the link to be reopened.
-pub const PEER_USER_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const PEER_USER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A segment size that works on every path, since IPv4 guarantees 576-byte packets.
 const SMALL_SEGMENT_BYTES: u32 = 536;
 
 /// The placeholder address for both ends of a Unix socket connection: localhost, port 0.
-pub const UNIX_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+pub(crate) const UNIX_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 /// The address of one end of a connection.
-pub fn address_of(address: &SockAddr) -> Option<SocketAddr> {
+pub(crate) fn address_of(address: &SockAddr) -> Option<SocketAddr> {
     address.as_socket().or(address.is_unix().then_some(UNIX_ADDRESS))
 }
 
 /// A socket that listens for TCP connections on `address`.
-pub fn listen_socket(address: SocketAddr, backlog: i32) -> io::Result<Socket> {
+pub(crate) fn listen_socket(address: SocketAddr, backlog: i32) -> io::Result<Socket> {
     let socket = stream_socket(address)?;
     // Lets a restarted node rebind its port while old connections are still in TIME_WAIT.
     socket.set_reuse_address(true)?;
@@ -42,7 +42,7 @@ pub fn listen_socket(address: SocketAddr, backlog: i32) -> io::Result<Socket> {
 }
 
 /// An unconnected socket for a connection to a peer at `address`.
-pub fn peer_socket(address: SocketAddr) -> io::Result<Socket> {
+pub(crate) fn peer_socket(address: SocketAddr) -> io::Result<Socket> {
     let socket = stream_socket(address)?;
     // Otherwise no server could bind the ephemeral port of this connection until a minute after it
     // closes.
@@ -53,7 +53,7 @@ pub fn peer_socket(address: SocketAddr) -> io::Result<Socket> {
 
 /// Like [`peer_socket`], but limits the segment size in both directions, for a path that drops
 /// large packets.
-pub fn peer_socket_of_small_packets(address: SocketAddr) -> io::Result<Socket> {
+pub(crate) fn peer_socket_of_small_packets(address: SocketAddr) -> io::Result<Socket> {
     let socket = peer_socket(address)?;
     socket.set_tcp_mss(SMALL_SEGMENT_BYTES)?;
     Ok(socket)
@@ -61,23 +61,23 @@ pub fn peer_socket_of_small_packets(address: SocketAddr) -> io::Result<Socket> {
 
 /// Sets the additional options of links between nodes. On a listener, they apply to all connections
 /// that it accepts.
-pub fn set_peer_options(socket: &Socket) -> io::Result<()> {
+pub(crate) fn set_peer_options(socket: &Socket) -> io::Result<()> {
     socket.set_tcp_user_timeout(Some(PEER_USER_TIMEOUT))
 }
 
 /// Extends the socket's TCP user timeout to [`PEER_USER_TIMEOUT`] plus `longer`.
-pub fn extend_peer_timeout(socket: &Socket, longer: Duration) -> io::Result<()> {
+pub(crate) fn extend_peer_timeout(socket: &Socket, longer: Duration) -> io::Result<()> {
     socket.set_tcp_user_timeout(Some(PEER_USER_TIMEOUT + longer))
 }
 
 /// Sends as much as the socket accepts without blocking, even if it is a blocking socket.
-pub fn send_at_once(socket: &Socket, bytes: &[u8]) -> io::Result<usize> {
+pub(crate) fn send_at_once(socket: &Socket, bytes: &[u8]) -> io::Result<usize> {
     socket.send_with_flags(bytes, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL)
 }
 
 /// Configures TCP keepalive so that connections to dead clients close after twice `time`. `None`
 /// disables it. The default is inherited from the listener and needs no system call.
-pub fn set_keepalive(socket: &Socket, time: Option<Duration>) -> io::Result<()> {
+pub(crate) fn set_keepalive(socket: &Socket, time: Option<Duration>) -> io::Result<()> {
     match time {
         Some(KEEPALIVE) => Ok(()),
         Some(time) => socket.set_tcp_keepalive(&keepalive(time)),

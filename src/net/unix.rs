@@ -9,7 +9,7 @@ use std::path::Path;
 use socket2::{Domain, SockAddr, Socket, Type};
 
 /// Listens at `path`. A `mode` of 0 leaves the permissions to the umask.
-pub fn listen(path: &Path, mode: u32, backlog: i32) -> io::Result<Socket> {
+pub(crate) fn listen(path: &Path, mode: u32, backlog: i32) -> io::Result<Socket> {
     remove_if_dead(path)?;
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
     socket.bind(&SockAddr::unix(path)?)?;

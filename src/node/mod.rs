@@ -3,19 +3,19 @@
 //! The folders form layers, which the [architecture](crate::manual::architecture) lists and
 //! `tests/tidy` enforces.
 
-pub mod cluster;
-pub mod commands;
-pub mod host;
+pub(crate) mod cluster;
+pub(crate) mod commands;
+pub(crate) mod host;
 pub mod memory;
 pub mod overview;
-pub mod redis;
-pub mod report;
+pub(crate) mod redis;
+pub(crate) mod report;
 pub mod roles;
-pub mod sharding;
-pub mod shared;
+pub(crate) mod sharding;
+pub(crate) mod shared;
 
-pub use self::cluster::lifecycle::error::NodeError;
-pub use self::host::panics::abort_on_panic;
+pub(crate) use self::cluster::lifecycle::error::NodeError;
+pub(crate) use self::host::panics::abort_on_panic;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -37,11 +37,6 @@ use crate::engine::base::pools::Pool;
 use crate::net::ring::{Interface, Io};
 use crate::node::host::signals::Signals;
 use crate::sys::allocator::live_bytes;
-
-/// Runs the node until it is asked to stop.
-pub fn run(prepared: Prepared, signals: &Signals) -> Result<(), NodeError> {
-    serve(prepared, signals).map(drop)
-}
 
 /// Like [`run`], but also says how the node has stopped.
 pub(crate) fn serve(prepared: Prepared, signals: &Signals) -> Result<Stop, NodeError> {

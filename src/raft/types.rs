@@ -66,34 +66,29 @@ impl Payload {
     }
 
     /// A shared, zero-copy view of the bytes.
-    #[doc(hidden)]
-    pub fn shared(&self) -> SharedBytes {
+    pub(crate) fn shared(&self) -> SharedBytes {
         SharedBytes::part(&self.buffer, self.start..self.start + self.len)
     }
 
     /// Wraps a slice of `buffer` and computes its checksum. Panics if the slice is misaligned.
-    #[doc(hidden)]
-    pub fn part(buffer: &Arc<AlignedVec>, start: usize, len: usize) -> Self {
+    pub(crate) fn part(buffer: &Arc<AlignedVec>, start: usize, len: usize) -> Self {
         assert!(start.is_multiple_of(PAYLOAD_ALIGNMENT), "the part is aligned");
         let checksum = libdeflater::crc32(&buffer[start..start + len]);
         Self { buffer: Arc::clone(buffer), start, len, checksum, attached: None }
     }
 
     /// Adds the attachments that the payload references.
-    #[doc(hidden)]
-    pub fn with_attached(self, attached: Vec<Attachment>) -> Self {
+    pub(crate) fn with_attached(self, attached: Vec<Attachment>) -> Self {
         let attached = (!attached.is_empty()).then(|| Arc::new(attached));
         Self { attached, ..self }
     }
 
-    #[doc(hidden)]
-    pub fn attached(&self) -> &[Attachment] {
+    pub(crate) fn attached(&self) -> &[Attachment] {
         self.attached.as_ref().map_or(&[], |attached| attached)
     }
 
     /// The size of the payload including its attachments.
-    #[doc(hidden)]
-    pub fn weight(&self) -> usize {
+    pub(crate) fn weight(&self) -> usize {
         self.len + self.attached().iter().map(|it| it.buffer.len()).sum::<usize>()
     }
 

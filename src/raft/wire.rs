@@ -8,7 +8,7 @@ use crate::numbers::{Boot, MemberId};
 use crate::raft::types::{Configuration, Member};
 
 #[derive(Archive, Serialize, Deserialize)]
-pub struct WireConfiguration {
+pub(crate) struct WireConfiguration {
     voters: Vec<u64>,
     voters_outgoing: Vec<u64>,
     learners: Vec<u64>,

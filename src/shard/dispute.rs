@@ -12,13 +12,13 @@ use crate::base::limits::{SHARD_TEXT_BYTES_MAX, SHARDS_MAX};
 pub struct Dispute {
     pub rival: String,
     /// One of its nodes.
-    pub address: String,
+    pub(crate) address: String,
     /// Its Raft cluster.
     cluster: u128,
     /// The Raft cluster that this shard's roster listed under that name.
     listed: Option<u128>,
     /// The slots that this shard has stopped serving.
-    pub yielded: SlotSet,
+    pub(crate) yielded: SlotSet,
     /// The slots that the rival has stopped serving.
     pub kept: SlotSet,
 }

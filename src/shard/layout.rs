@@ -11,24 +11,24 @@ pub(crate) struct ByteSet([u8; 32]);
 
 impl ByteSet {
     #[inline]
-    pub fn contains(&self, number: u8) -> bool {
+    pub(crate) fn contains(&self, number: u8) -> bool {
         self.0[usize::from(number / 8)] >> (number % 8) & 1 != 0
     }
 
-    pub fn insert(&mut self, number: u8) {
+    pub(crate) fn insert(&mut self, number: u8) {
         self.0[usize::from(number / 8)] |= 1 << (number % 8);
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    pub fn iter(self) -> impl Iterator<Item = u8> {
+    pub(crate) fn iter(self) -> impl Iterator<Item = u8> {
         (0..=u8::MAX).filter(move |number| self.contains(*number))
     }
 
     /// The inverse of `to_string`.
-    pub fn parse(text: &[u8]) -> Option<Self> {
+    pub(crate) fn parse(text: &[u8]) -> Option<Self> {
         str::from_utf8(text).ok()?.split_whitespace().map(|it| it.parse().ok()).collect()
     }
 
@@ -94,52 +94,52 @@ pub(crate) struct Layout {
 
 impl Layout {
     /// The default, for constants.
-    pub const CLUSTER: Self = Self { is_plain: false, whole: ByteSet([0; 32]) };
+    pub(crate) const CLUSTER: Self = Self { is_plain: false, whole: ByteSet([0; 32]) };
 
     /// The layout of `plain-clients yes`: all databases exist, and are whole except for these.
-    pub fn plain(spread: ByteSet) -> Self {
+    pub(crate) fn plain(spread: ByteSet) -> Self {
         Self { is_plain: true, whole: !spread }
     }
 
     #[inline]
-    pub fn is_plain(self) -> bool {
+    pub(crate) fn is_plain(self) -> bool {
         self.is_plain
     }
 
     #[inline]
-    pub fn has(self, database: u8) -> bool {
+    pub(crate) fn has(self, database: u8) -> bool {
         self.is_plain || database == 0
     }
 
-    pub fn databases(self) -> ByteSet {
+    pub(crate) fn databases(self) -> ByteSet {
         self.spread() | self.whole
     }
 
-    pub fn spread(self) -> ByteSet {
+    pub(crate) fn spread(self) -> ByteSet {
         if self.is_plain { !self.whole } else { ByteSet::from_iter([0]) }
     }
 
     /// The slot of all keys of a whole database. `None` if it is spread.
     #[inline]
-    pub fn whole_slot(self, database: u8) -> Option<u16> {
+    pub(crate) fn whole_slot(self, database: u8) -> Option<u16> {
         (self.is_plain && self.whole.contains(database)).then(|| Self::home_slot(database))
     }
 
     /// Whether a database can have keys in these slots.
-    pub fn overlaps(self, database: u8, slots: &SlotSet) -> bool {
+    pub(crate) fn overlaps(self, database: u8, slots: &SlotSet) -> bool {
         self.whole_slot(database).map_or(!slots.is_empty(), |slot| slots.contains(slot))
     }
 
     /// The slot that a database has if it is whole. A reversed Gray code puts each into one of the
     /// widest gaps that the earlier ones leave, so even shares of the slots separate the first few.
     #[inline]
-    pub fn home_slot(database: u8) -> u16 {
+    pub(crate) fn home_slot(database: u8) -> u16 {
         const STEP: u16 = SLOT_COUNT / 256;
         u16::from((database ^ database >> 1).reverse_bits()) * STEP + STEP / 2
     }
 
     /// The databases that are of different kinds in the two layouts, or exist in only one.
-    pub fn differences(self, other: Self) -> ByteSet {
+    pub(crate) fn differences(self, other: Self) -> ByteSet {
         let kind = |layout: Self, database| (layout.has(database), layout.whole_slot(database));
         (0..=u8::MAX).filter(|it| kind(self, *it) != kind(other, *it)).collect()
     }

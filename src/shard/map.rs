@@ -33,7 +33,7 @@ impl SlotMap {
     }
 
     /// The slots whose claims meet a condition.
-    pub fn select(&self, condition: impl Fn(&Claim) -> bool) -> SlotSet {
+    pub(crate) fn select(&self, condition: impl Fn(&Claim) -> bool) -> SlotSet {
         self.claims.iter().filter(|it| condition(it)).flat_map(|it| it.slots.ranges()).collect()
     }
 
@@ -52,7 +52,7 @@ impl SlotMap {
 
     /// Adds claims. For each slot the highest epoch wins, so the order of calls does not matter.
     /// Precondition: their slots are valid.
-    pub fn merge(&mut self, claims: impl IntoIterator<Item = Claim>) {
+    pub(crate) fn merge(&mut self, claims: impl IntoIterator<Item = Claim>) {
         let mut all = std::mem::take(&mut self.claims);
         all.extend(claims);
         all.sort_by(|a, b| (b.epoch, &b.owner).cmp(&(a.epoch, &a.owner)));

@@ -41,17 +41,21 @@ use crate::base::limits::SHARD_EPOCH_MAX;
 
 pub(crate) use agreement::{LAYOUT_RECORD, LayoutError, apply_with_keys};
 pub use codec::{decode, encode};
-pub use dispute::Dispute;
+pub(crate) use dispute::Dispute;
 pub(crate) use identity::ID_RECORD;
 pub(crate) use layout::{ByteSet, Layout};
-pub use map::{Claim, Epoch, SlotMap};
-pub use membership::Joining;
-pub use migration::{Finished, Incoming, Outcome, Outgoing, Stage};
+pub(crate) use map::{Claim, Epoch, SlotMap};
+pub(crate) use membership::Joining;
+pub(crate) use migration::{Finished, Incoming, Outgoing};
+pub use migration::{Outcome, Stage};
 pub use request::{Enrollment, Refusal, Request};
 pub(crate) use revision::Revision;
-pub use slots::{InvalidSlots, SLOT_COUNT, SlotSet};
-pub use status::{JobStatus, Progress};
-pub use view::{Details, Health, Incarnation, JobId, Node, Record, View, is_valid_name};
+pub(crate) use slots::InvalidSlots;
+pub use slots::{SLOT_COUNT, SlotSet};
+pub(crate) use status::JobStatus;
+pub use status::Progress;
+pub(crate) use view::is_valid_name;
+pub use view::{Details, Health, Incarnation, JobId, Node, Record, View};
 
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Phase {

@@ -34,7 +34,7 @@ pub(crate) enum Part {
     Hash,
 )]
 pub(crate) struct Revision {
-    pub number: u64,
+    pub(crate) number: u64,
     id: u64,
     /// The id of the last change to each [`Part`].
     parts: [u64; 4],
@@ -43,11 +43,11 @@ pub(crate) struct Revision {
 #[derive(Archive, Serialize, Deserialize, Clone, Copy)]
 pub(crate) struct Change {
     /// The revision that all shards had before it.
-    pub base: Revision,
+    pub(crate) base: Revision,
     /// A random number.
-    pub id: u64,
+    pub(crate) id: u64,
     /// The recipient is the ordering shard, which decides whether the change is made.
-    pub is_first: bool,
+    pub(crate) is_first: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -62,7 +62,7 @@ pub(crate) enum Turn {
 }
 
 impl Revision {
-    pub fn turn_of(self, change: Change) -> Turn {
+    pub(crate) fn turn_of(self, change: Change) -> Turn {
         match self.number.saturating_sub(change.base.number) {
             _ if self == change.base => Turn::Now,
             _ if change.is_first => Turn::Refused,
@@ -72,13 +72,13 @@ impl Revision {
         }
     }
 
-    pub fn after(mut self, change: Change, parts: &[Part]) -> Self {
+    pub(crate) fn after(mut self, change: Change, parts: &[Part]) -> Self {
         (self.number, self.id) = (self.number.saturating_add(1), change.id);
         parts.iter().for_each(|part| self.parts[*part as usize] = change.id);
         self
     }
 
-    pub fn differs_in(&self, part: Part, other: &Self) -> bool {
+    pub(crate) fn differs_in(&self, part: Part, other: &Self) -> bool {
         self.parts[part as usize] != other.parts[part as usize]
     }
 }

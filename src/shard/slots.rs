@@ -55,11 +55,11 @@ impl SlotSet {
         self.ranges().flatten()
     }
 
-    pub fn union(&self, other: &Self) -> Self {
+    pub(crate) fn union(&self, other: &Self) -> Self {
         self.ranges().chain(other.ranges()).collect()
     }
 
-    pub fn complement(&self) -> Self {
+    pub(crate) fn complement(&self) -> Self {
         let starts = [0].into_iter().chain(self.ranges.iter().map(|[_, last]| last + 1));
         let ends = self.ranges.iter().map(|[first, _]| *first).chain([SLOT_COUNT]);
         let gaps = starts.zip(ends).filter(|(start, end)| start < end);
@@ -70,7 +70,7 @@ impl SlotSet {
         self.complement().union(other).complement()
     }
 
-    pub fn intersection(&self, other: &Self) -> Self {
+    pub(crate) fn intersection(&self, other: &Self) -> Self {
         self.without(&other.complement())
     }
 

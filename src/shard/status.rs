@@ -22,15 +22,15 @@ pub struct Progress {
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct JobStatus {
     id: JobId,
-    pub created_ms: u64,
+    pub(crate) created_ms: u64,
     /// The time of the last change of stage or progress.
-    pub updated_ms: u64,
+    pub(crate) updated_ms: u64,
     pub progress: Progress,
     /// At the target: later deadlines may still be extended by units that have not arrived.
     ///
     /// At the source: `u64::MAX` until the drain begins, and then the count of the drain. Other
     /// shards read this layout, so another field needs a level.
-    pub expires_until_ms: u64,
+    pub(crate) expires_until_ms: u64,
 }
 
 impl JobStatus {
@@ -51,7 +51,7 @@ impl Shard {
         self.statuses.iter().find(|status| status.id == id)
     }
 
-    pub fn status_mut(&mut self, id: JobId) -> Option<&mut JobStatus> {
+    pub(crate) fn status_mut(&mut self, id: JobId) -> Option<&mut JobStatus> {
         self.statuses.iter_mut().find(|status| status.id == id)
     }
 
@@ -72,7 +72,7 @@ impl Shard {
     }
 
     /// Records the time for the jobs that have changed since the state was `old`.
-    pub fn note_time(&mut self, old: Option<&Self>, now_ms: u64) {
+    pub(crate) fn note_time(&mut self, old: Option<&Self>, now_ms: u64) {
         let status_of = |(id, stage)| {
             let mut status = self.status(id).copied().unwrap_or(JobStatus {
                 id,

@@ -84,7 +84,7 @@ pub(super) fn raised(number: u64, by: u64) -> u64 {
 }
 
 /// Names are short, and need no quoting in a shell, in INFO or in a metric's label.
-pub fn is_valid_name(name: &str) -> bool {
+pub(crate) fn is_valid_name(name: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     (1..=SHARD_NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_plain)
 }

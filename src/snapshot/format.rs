@@ -8,7 +8,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use super::usage::UsageSection;
 use super::users::{BlockedUsersSection, UsersRecord};
-pub use crate::engine::base::records::CHUNK_BYTES;
+pub(crate) use crate::engine::base::records::CHUNK_BYTES;
 use crate::engine::base::records::Malformed;
 use crate::engine::export::records::Records;
 use crate::numbers::{Index, MemberId, Seq, Term};
@@ -84,9 +84,9 @@ impl From<Malformed> for SnapshotError {
 
 #[derive(Archive, Serialize)]
 pub(super) struct Chunk {
-    pub format: u32,
-    pub sequence: u64,
-    pub content: Content,
+    pub(crate) format: u32,
+    pub(crate) sequence: u64,
+    pub(crate) content: Content,
 }
 
 #[derive(Archive, Serialize)]
@@ -157,42 +157,42 @@ pub(super) enum Content {
 
 #[derive(Archive, Serialize)]
 pub(super) struct EngineHead {
-    pub hash_seed: u64,
-    pub clock_ms: u64,
-    pub applied_index: u64,
-    pub register: Vec<u8>,
-    pub has_active_expire: bool,
-    pub watching: Vec<WatchRecord>,
-    pub waiting: Vec<WaitRecord>,
+    pub(crate) hash_seed: u64,
+    pub(crate) clock_ms: u64,
+    pub(crate) applied_index: u64,
+    pub(crate) register: Vec<u8>,
+    pub(crate) has_active_expire: bool,
+    pub(crate) watching: Vec<WatchRecord>,
+    pub(crate) waiting: Vec<WaitRecord>,
     /// The number to assign to the next blocked client.
-    pub next_wait: u64,
-    pub settings: SettingsRecord,
-    pub users: UsersRecord,
-    pub import: Box<ImportRecord>,
+    pub(crate) next_wait: u64,
+    pub(crate) settings: SettingsRecord,
+    pub(crate) users: UsersRecord,
+    pub(crate) import: Box<ImportRecord>,
 }
 
 /// A blocked client.
 #[derive(Archive, Serialize)]
 pub(super) struct WaitRecord {
-    pub number: u64,
-    pub member: u64,
-    pub session: u64,
-    pub is_resp3: bool,
-    pub database: u8,
-    pub command: u16,
-    pub arguments: Vec<Vec<u8>>,
-    pub keys: Vec<Vec<u8>>,
-    pub deadline_ms: u64,
+    pub(crate) number: u64,
+    pub(crate) member: u64,
+    pub(crate) session: u64,
+    pub(crate) is_resp3: bool,
+    pub(crate) database: u8,
+    pub(crate) command: u16,
+    pub(crate) arguments: Vec<Vec<u8>>,
+    pub(crate) keys: Vec<Vec<u8>>,
+    pub(crate) deadline_ms: u64,
 }
 
 /// The watched keys of a session.
 #[derive(Archive, Serialize)]
 pub(super) struct WatchRecord {
-    pub member: u64,
-    pub session: u64,
-    pub dirty: bool,
+    pub(crate) member: u64,
+    pub(crate) session: u64,
+    pub(crate) dirty: bool,
     /// Database and key.
-    pub keys: Vec<(u8, Vec<u8>)>,
+    pub(crate) keys: Vec<(u8, Vec<u8>)>,
 }
 
 #[derive(Archive, Serialize, Deserialize)]

@@ -63,7 +63,9 @@ mod usage;
 mod users;
 mod writer;
 
+pub(crate) use format::SnapshotError;
 pub(crate) use format::is_last_chunk;
-pub use format::{CHUNK_BYTES, SnapshotError, read_consensus, write_consensus};
-pub use reader::{Loaded, Progress as ReadProgress, Reader};
+pub use format::{read_consensus, write_consensus};
+pub(crate) use reader::Loaded;
+pub use reader::{Progress as ReadProgress, Reader};
 pub use writer::{Progress as WriteProgress, Writer, write};

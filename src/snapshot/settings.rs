@@ -8,9 +8,9 @@ use super::format::SnapshotError;
 
 #[derive(Archive, Serialize)]
 pub(super) struct SettingsRecord {
-    pub founded: bool,
+    pub(crate) founded: bool,
     /// Name and value of each setting.
-    pub values: Vec<(String, String)>,
+    pub(crate) values: Vec<(String, String)>,
 }
 
 pub(super) fn write(settings: &Settings) -> SettingsRecord {

@@ -23,7 +23,7 @@ pub(super) struct UserRecord {
 }
 
 impl UsersRecord {
-    pub fn of(acl: &Acl) -> Self {
+    pub(crate) fn of(acl: &Acl) -> Self {
         let Seed { requirepass, all_channels, users } = acl.to_seed();
         let users = users.into_iter().zip(acl.numbers());
         let record = |((name, rules), number)| UserRecord { name, number, rules };
@@ -38,7 +38,7 @@ impl UsersRecord {
 }
 
 impl ArchivedUsersRecord {
-    pub fn restore(&self) -> Result<Acl, SnapshotError> {
+    pub(crate) fn restore(&self) -> Result<Acl, SnapshotError> {
         let user = |record: &ArchivedUserRecord| {
             let rules = record.rules.iter().map(|rule| rule.to_vec()).collect();
             (record.name.to_vec(), rules)
@@ -62,7 +62,7 @@ pub(super) struct BlockedUsersSection {
 
 impl BlockedUsersSection {
     /// The sections for a snapshot.
-    pub fn all(blocked: &BlockedClients) -> Vec<Self> {
+    pub(crate) fn all(blocked: &BlockedClients) -> Vec<Self> {
         let (mut sections, mut users, mut bytes) = (Vec::new(), Vec::new(), 0);
         for (number, name) in blocked.users() {
             users.push((*number, name.to_vec()));
@@ -78,7 +78,7 @@ impl BlockedUsersSection {
 }
 
 impl ArchivedBlockedUsersSection {
-    pub fn restore(&self, blocked: &mut BlockedClients) -> Result<(), SnapshotError> {
+    pub(crate) fn restore(&self, blocked: &mut BlockedClients) -> Result<(), SnapshotError> {
         let is_valid = self.users.iter().all(|it| blocked.restore_user(it.0.to_native(), &it.1));
         if is_valid { Ok(()) } else { Err(SnapshotError::Value) }
     }

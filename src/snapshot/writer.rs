@@ -204,7 +204,7 @@ impl Writer {
     /// Estimates the size of the whole snapshot. Keys are written in hash order, so those already
     /// written are a fair sample. It goes by their footprint rather than their number, since one
     /// key may hold most of the data.
-    pub fn estimated_bytes(&self) -> usize {
+    pub(crate) fn estimated_bytes(&self) -> usize {
         let written = self.output.written();
         let visited = self.finished_footprint + written.saturating_sub(self.finished_bytes);
         let left = self.footprint.saturating_sub(visited) as u128;

@@ -8,7 +8,7 @@ const ALONE: &str = "MAYFLY_TEST_ALONE";
 
 /// Runs `body` in a child process in which no other test runs. `path` is that of the calling test,
 /// with the crate's name.
-pub fn alone(path: &str, body: impl FnOnce()) {
+pub(crate) fn alone(path: &str, body: impl FnOnce()) {
     if env::var_os(ALONE).is_some() {
         return body();
     }

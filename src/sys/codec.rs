@@ -24,7 +24,7 @@ impl fmt::Debug for Decoder {
 
 impl Decoder {
     /// Returns `None` if the dictionary is damaged. It may be empty.
-    pub fn new(dictionary: &[u8]) -> Option<Self> {
+    pub(crate) fn new(dictionary: &[u8]) -> Option<Self> {
         match dictionary {
             [] => Some(Self(None)),
             _ => DDict::try_create(dictionary).map(Some).map(Self),
@@ -33,7 +33,7 @@ impl Decoder {
 
     /// Replaces the content of `out`. Returns whether the frame is intact and has `len` bytes.
     /// Whatever the frame claims, this allocates no more than that.
-    pub fn decode(&self, frame: &[u8], len: usize, out: &mut Vec<u8>) -> bool {
+    pub(crate) fn decode(&self, frame: &[u8], len: usize, out: &mut Vec<u8>) -> bool {
         out.clear();
         out.reserve_exact(len);
         DECODER.with_borrow_mut(|kept| {
@@ -50,7 +50,7 @@ impl Decoder {
     }
 
     #[cfg(test)]
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         self.0.as_ref().map_or(0, DDict::sizeof)
     }
 }
@@ -76,7 +76,7 @@ pub(crate) struct Encoder {
 }
 
 impl Encoder {
-    pub fn new(dictionary: &[u8]) -> Option<Self> {
+    pub(crate) fn new(dictionary: &[u8]) -> Option<Self> {
         let mut context = CCtx::try_create()?;
         context.set_parameter(CParameter::CompressionLevel(LEVEL)).ok()?;
         context.set_parameter(CParameter::ContentSizeFlag(false)).ok()?;
@@ -85,7 +85,7 @@ impl Encoder {
         Some(Self { context, frame: Vec::new() })
     }
 
-    pub fn encode(&mut self, bytes: &[u8]) -> Option<&[u8]> {
+    pub(crate) fn encode(&mut self, bytes: &[u8]) -> Option<&[u8]> {
         self.frame.clear();
         self.frame.reserve_exact(zstd_safe::compress_bound(bytes.len()));
         self.context.compress2(&mut self.frame, bytes).ok()?;

@@ -23,17 +23,17 @@ thread_local! {
 
 /// The bytes that this thread has allocated minus those that it has freed, in the size classes of
 /// the server's allocator. The count wraps around, so only differences are meaningful.
-pub fn heap_bytes() -> usize {
+pub(crate) fn heap_bytes() -> usize {
     COUNTS.with(|it| it.bytes.get())
 }
 
 /// The size of this thread's largest allocation since the last call.
-pub fn take_largest() -> usize {
+pub(crate) fn take_largest() -> usize {
     COUNTS.with(|it| it.largest.take())
 }
 
 /// How much more this thread has held at any time since the last call than it holds now.
-pub fn take_transient() -> usize {
+pub(crate) fn take_transient() -> usize {
     COUNTS.with(|it| it.below_peak.take())
 }
 

@@ -3,14 +3,14 @@
 //! System calls go through rustix where possible. Clocks and randomness go through libc, because
 //! the tests and the instruction guard replace them with `LD_PRELOAD`, which rustix bypasses.
 
-pub mod allocator;
+pub(crate) mod allocator;
 #[cfg(test)]
 pub(crate) mod alone;
 pub(crate) mod codec;
 #[cfg(test)]
 pub(crate) mod counting;
 pub(crate) mod decoded;
-pub mod lua;
+pub(crate) mod lua;
 pub(crate) mod page_limit;
 mod prefetch;
 mod streaming;
@@ -26,19 +26,19 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-pub use rustix::process::Resource;
+pub(crate) use rustix::process::Resource;
 use rustix::process::{self, Pid, Rlimit, Signal, WaitOptions};
 use rustix::thread::{self, MembarrierCommand};
 
-pub use self::threads::{available_cpus, run_on, spawn};
-pub use prefetch::{prefetch, prefetch_all, prefetch_start};
-pub use streaming::{copy_cold, to_cold_vec};
+pub(crate) use self::threads::{available_cpus, run_on, spawn};
+pub(crate) use prefetch::{prefetch, prefetch_all, prefetch_start};
+pub(crate) use streaming::{copy_cold, to_cold_vec};
 
 /// A resource limit of this process: the current (soft) value and the maximum (hard) value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limit {
-    pub soft: u64,
-    pub hard: u64,
+pub(crate) struct Limit {
+    pub(crate) soft: u64,
+    pub(crate) hard: u64,
 }
 
 fn result(returned: libc::c_int) -> io::Result<()> {
@@ -46,14 +46,14 @@ fn result(returned: libc::c_int) -> io::Result<()> {
 }
 
 /// The size of a page: 4, 16 or 64 KiB, depending on machine and kernel.
-pub fn page_bytes() -> usize {
+pub(crate) fn page_bytes() -> usize {
     // rustix would need prctl or /proc for this, and a sandbox may have neither.
     // SAFETY: sysconf takes a number and touches no memory of ours.
     let bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) };
     usize::try_from(bytes).expect("invariant: every system has a page size")
 }
 
-pub fn limit(resource: Resource) -> io::Result<Limit> {
+pub(crate) fn limit(resource: Resource) -> io::Result<Limit> {
     // rustix assumes that this call cannot fail, but a seccomp filter can refuse it.
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: the pointer is to a live rlimit, which the call fills.
@@ -61,7 +61,7 @@ pub fn limit(resource: Resource) -> io::Result<Limit> {
     Ok(Limit { soft: limit.rlim_cur, hard: limit.rlim_max })
 }
 
-pub fn set_limit(resource: Resource, limit: Limit) -> io::Result<()> {
+pub(crate) fn set_limit(resource: Resource, limit: Limit) -> io::Result<()> {
     Ok(process::setrlimit(
         resource,
         Rlimit { current: Some(limit.soft), maximum: Some(limit.hard) },
@@ -69,7 +69,7 @@ pub fn set_limit(resource: Resource, limit: Limit) -> io::Result<()> {
 }
 
 /// Fills `bytes` with random bytes from the kernel.
-pub fn fill_randomly(bytes: &mut [u8]) -> io::Result<()> {
+pub(crate) fn fill_randomly(bytes: &mut [u8]) -> io::Result<()> {
     let mut rest = bytes;
     while !rest.is_empty() {
         // SAFETY: the pointer is valid for writes of `rest.len()` bytes.
@@ -84,13 +84,13 @@ pub fn fill_randomly(bytes: &mut [u8]) -> io::Result<()> {
 
 /// Grows the kernel's file descriptor table to hold `count` descriptors. In a multithreaded
 /// process, each doubling of that table stalls the thread that opens a file for milliseconds.
-pub fn reserve_files(count: u16) -> io::Result<()> {
+pub(crate) fn reserve_files(count: u16) -> io::Result<()> {
     rustix::io::fcntl_dupfd_cloexec(io::stderr(), count.saturating_sub(1).into())?;
     Ok(())
 }
 
 /// The path for re-executing this binary. Falls back to `argv[0]` if `/proc` is not mounted.
-pub fn own_program() -> PathBuf {
+pub(crate) fn own_program() -> PathBuf {
     let named = || env::args_os().next().map_or_else(|| "mayfly".into(), PathBuf::from);
     env::current_exe().unwrap_or_else(|_| named())
 }
@@ -101,7 +101,7 @@ pub fn own_program() -> PathBuf {
 /// # Safety
 ///
 /// No other thread may read the arguments of the process during the call.
-pub unsafe fn overwrite_command_line(before: &[u8], after: &[u8]) {
+pub(crate) unsafe fn overwrite_command_line(before: &[u8], after: &[u8]) {
     // SAFETY: glibc and musl both define this symbol and point it at `argv[0]` before `main` runs.
     unsafe extern "C" {
         static program_invocation_name: *mut u8;
@@ -119,7 +119,7 @@ pub unsafe fn overwrite_command_line(before: &[u8], after: &[u8]) {
 }
 
 /// Whether the peer has closed the connection, or at least its sending side.
-pub fn has_hung_up(socket: BorrowedFd<'_>) -> bool {
+pub(crate) fn has_hung_up(socket: BorrowedFd<'_>) -> bool {
     poll(&mut [PollFd::new(&socket, PollFlags::RDHUP)], Some(&Timespec::default())) == Ok(1)
 }
 
@@ -170,7 +170,7 @@ fn set_option(socket: BorrowedFd<'_>, level: i32, name: i32, value: libc::c_int)
 /// Registers this process for expedited membarriers. This is instant while the process is
 /// single-threaded. If it were left to glommio's first executor, with other threads running, it
 /// would take tens of milliseconds.
-pub fn register_membarrier() -> io::Result<()> {
+pub(crate) fn register_membarrier() -> io::Result<()> {
     Ok(thread::membarrier(MembarrierCommand::RegisterPrivateExpedited)?)
 }
 
@@ -200,7 +200,7 @@ pub(crate) fn cpu_usage(who: libc::c_int) -> [Duration; 2] {
 
 /// The time since boot. It includes the time that the machine was suspended, unless a sandbox
 /// provides only the monotonic clock.
-pub fn since_boot() -> Duration {
+pub(crate) fn since_boot() -> Duration {
     match clock(libc::CLOCK_BOOTTIME) {
         Duration::ZERO => monotonic(),
         time => time,
@@ -209,7 +209,7 @@ pub fn since_boot() -> Duration {
 
 /// The total time that the machine has been suspended since boot, which the monotonic clock does
 /// not count. 0 if unknown.
-pub fn suspended() -> Duration {
+pub(crate) fn suspended() -> Duration {
     // Read in this order, a delay between the two calls underestimates the result, and the next
     // call corrects it.
     let (since_boot, awake) = (clock(libc::CLOCK_BOOTTIME), monotonic());
@@ -218,11 +218,11 @@ pub fn suspended() -> Duration {
 
 /// A thread's CPU-time clock, which other threads can read.
 #[derive(Clone, Copy, Debug)]
-pub struct CpuClock(libc::clockid_t);
+pub(crate) struct CpuClock(libc::clockid_t);
 
 impl CpuClock {
     /// The calling thread's clock.
-    pub fn of_this_thread() -> io::Result<Self> {
+    pub(crate) fn of_this_thread() -> io::Result<Self> {
         let mut id = 0;
         // SAFETY: the thread is the calling one, and the pointer is to a live number.
         match unsafe { libc::pthread_getcpuclockid(libc::pthread_self(), &mut id) } {
@@ -233,7 +233,7 @@ impl CpuClock {
     }
 
     /// The CPU time used so far, or 0 once the thread has exited.
-    pub fn now(self) -> Duration {
+    pub(crate) fn now(self) -> Duration {
         clock(self.0)
     }
 
@@ -256,12 +256,12 @@ fn clock(id: libc::clockid_t) -> Duration {
 }
 
 /// Makes the kernel kill this process when the thread that started it ends.
-pub fn die_with_parent() -> io::Result<()> {
+pub(crate) fn die_with_parent() -> io::Result<()> {
     Ok(process::set_parent_process_death_signal(Some(Signal::KILL))?)
 }
 
 /// A forked child process. Dropping it kills and reaps the child.
-pub struct Forked(Pid);
+pub(crate) struct Forked(Pid);
 
 /// Runs `work` in a forked child, which has only the calling thread and exits when `work` returns.
 /// The child may run on all CPUs of this process.
@@ -271,7 +271,7 @@ pub struct Forked(Pid);
 /// `work` must not use data that another thread may be changing at the time of the fork.
 /// It must not take any lock that other threads use, since that lock may be held forever in the
 /// child. Allocating is safe because the allocator uses thread-local pages.
-pub unsafe fn fork(work: impl FnOnce()) -> io::Result<Forked> {
+pub(crate) unsafe fn fork(work: impl FnOnce()) -> io::Result<Forked> {
     // In the child, the main thread is the copy of the calling one.
     let cpus = available_cpus();
     // SAFETY: the child has a private copy of the memory. It never returns from this function, so
@@ -303,7 +303,7 @@ impl Drop for Forked {
 ///
 /// Precondition: `pid` is a child of this process that has not been reaped, so the pid cannot have
 /// been reused.
-pub fn interrupt(pid: u32) -> io::Result<()> {
+pub(crate) fn interrupt(pid: u32) -> io::Result<()> {
     Ok(process::kill_process(child_pid(pid.cast_signed()), Signal::INT)?)
 }
 
@@ -335,21 +335,21 @@ const FREED_MEMORY_KEPT_MS: libc::c_long = 10_000;
 /// Makes the allocator keep freed memory for longer than its default of one second. A log that is
 /// constantly filled and compacted would soon need that memory again, and the kernel would have to
 /// zero it each time. [`give_memory_back`] ignores this delay.
-pub fn keep_freed_memory() {
+pub(crate) fn keep_freed_memory() {
     // SAFETY: mi_option_set stores a number, and may be called at any time by any thread.
     unsafe { libmimalloc_sys::mi_option_set(MI_OPTION_PURGE_DELAY, FREED_MEMORY_KEPT_MS) }
 }
 
 /// Makes the allocator return free memory to the system. This walks over the pages of the calling
 /// thread, which takes some milliseconds for gigabytes of small allocations.
-pub fn give_memory_back() {
+pub(crate) fn give_memory_back() {
     // SAFETY: mi_collect may be called at any time by any thread; it moves nothing that is in use.
     unsafe { libmimalloc_sys::mi_collect(true) }
 }
 
 /// Allows or forbids new transparent huge pages in this process, unless they were already off
 /// before the first call. The kernel's own setting applies as well.
-pub fn allow_huge_pages(is_allowed: bool) {
+pub(crate) fn allow_huge_pages(is_allowed: bool) {
     static WERE_OFF: LazyLock<bool> = LazyLock::new(are_huge_pages_off);
     if !*WERE_OFF && are_huge_pages_off() == is_allowed {
         // If this fails, nothing changes.

@@ -23,7 +23,10 @@ static LIMIT: OnceLock<Limit> = OnceLock::new();
 ///
 /// Precondition: this is a child of [`super::fork`]. `before_exit` runs in a signal handler, so it
 /// must not allocate or take a lock.
-pub fn exit_above(bytes: u64, before_exit: impl Fn() + Send + Sync + 'static) -> io::Result<()> {
+pub(crate) fn exit_above(
+    bytes: u64,
+    before_exit: impl Fn() + Send + Sync + 'static,
+) -> io::Result<()> {
     // A huge page would count as one fault.
     allow_huge_pages(false);
     let faults = bytes / page_bytes() as u64;

@@ -12,7 +12,7 @@ const STREAMED_BYTES_MIN: usize = 4 << 10;
 
 /// Like `copy_from_slice`.
 #[inline]
-pub fn copy_cold(to: &mut [u8], from: &[u8]) {
+pub(crate) fn copy_cold(to: &mut [u8], from: &[u8]) {
     assert_eq!(to.len(), from.len());
     // SAFETY: `to` has that length, and cannot overlap a shared slice.
     unsafe { copy(to.as_mut_ptr(), from) }
@@ -20,7 +20,7 @@ pub fn copy_cold(to: &mut [u8], from: &[u8]) {
 
 /// Like `to_vec`.
 #[inline]
-pub fn to_cold_vec(from: &[u8]) -> Vec<u8> {
+pub(crate) fn to_cold_vec(from: &[u8]) -> Vec<u8> {
     let mut to = Vec::with_capacity(from.len());
     // SAFETY: the new allocation has room for these bytes, and the copy initializes them.
     unsafe {

@@ -11,7 +11,7 @@ use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 /// The CPUs this process may run on, in ascending order. These are the main thread's, which is
 /// never pinned.
-pub fn available_cpus() -> io::Result<Vec<usize>> {
+pub(crate) fn available_cpus() -> io::Result<Vec<usize>> {
     affinity(Some(getpid()))
 }
 
@@ -22,14 +22,14 @@ fn affinity(thread: Option<Pid>) -> io::Result<Vec<usize>> {
 }
 
 /// Restricts the calling thread to these CPUs.
-pub fn run_on(cpus: &[usize]) -> io::Result<()> {
+pub(crate) fn run_on(cpus: &[usize]) -> io::Result<()> {
     let mut set = CpuSet::new();
     cpus.iter().for_each(|cpu| set.set(*cpu));
     Ok(sched_setaffinity(None, &set)?)
 }
 
 /// Starts a helper thread, which may run on all CPUs of the process.
-pub fn spawn<T: Send + 'static>(
+pub(crate) fn spawn<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<JoinHandle<T>> {
@@ -50,7 +50,7 @@ fn spawn_boxed<T: Send + 'static>(
 
 /// Runs `work` on all CPUs of the process, so that any thread or process that it starts is not
 /// pinned. If the kernel refuses, `work` runs where the calling thread does.
-pub fn unpinned<T>(work: impl FnOnce() -> T) -> T {
+pub(crate) fn unpinned<T>(work: impl FnOnce() -> T) -> T {
     let pinned_to = match (affinity(None), available_cpus()) {
         (Ok(own), Ok(all)) if own != all && run_on(&all).is_ok() => Some(own),
         _ => None,

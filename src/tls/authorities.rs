@@ -21,11 +21,11 @@ const HOW_TO_TRUST: &str = "to trust it, give it a name that ends in .crt and ru
 
 #[derive(Debug)]
 pub(super) struct Authority {
-    pub der: CertificateDer<'static>,
-    pub anchor: TrustAnchor<'static>,
-    pub file: PathBuf,
+    pub(crate) der: CertificateDer<'static>,
+    pub(crate) anchor: TrustAnchor<'static>,
+    pub(crate) file: PathBuf,
     /// The trust settings of a `TRUSTED CERTIFICATE`, or empty.
-    pub settings: Vec<u8>,
+    pub(crate) settings: Vec<u8>,
 }
 
 impl Authority {
@@ -36,7 +36,7 @@ impl Authority {
         Some(Self { der, anchor, file: file.to_owned(), settings })
     }
 
-    pub fn certificate(&self) -> Certificate<'_> {
+    pub(crate) fn certificate(&self) -> Certificate<'_> {
         Certificate::parse(&self.der).expect("invariant: it was parsed when it was loaded")
     }
 }
@@ -44,16 +44,16 @@ impl Authority {
 #[derive(Debug, Default)]
 pub(super) struct Authorities {
     /// Invariant: not empty once loaded.
-    pub trusted: Vec<Authority>,
+    pub(crate) trusted: Vec<Authority>,
     /// The CAs that are only in ignored files of the directory, to explain rejections.
-    pub ignored: Vec<Authority>,
+    pub(crate) ignored: Vec<Authority>,
     /// From all files, because ignoring a list would admit revoked certificates.
-    pub revocations: Vec<CertRevocationList<'static>>,
+    pub(crate) revocations: Vec<CertRevocationList<'static>>,
 }
 
 impl Authorities {
     /// `None` if neither a file nor a directory is given.
-    pub fn load(
+    pub(crate) fn load(
         files: &mut Files,
         file: Option<&Path>,
         folder: Option<&Path>,
@@ -88,7 +88,7 @@ impl Authorities {
     }
 
     /// Names the first ignored CA, and the first expired one that has no renewed copy.
-    pub fn warnings(&self, now: UnixTime) -> impl Iterator<Item = String> {
+    pub(crate) fn warnings(&self, now: UnixTime) -> impl Iterator<Item = String> {
         let is_expired = |it: &&Authority| it.certificate().not_after < now;
         let is_needed = |old: &&Authority| {
             self.trusted.iter().filter(|it| it.anchor == old.anchor).all(|it| is_expired(&it))

@@ -48,16 +48,16 @@ pub struct Order {
 
 /// The command line.
 #[derive(Clone, Debug)]
-pub struct Request {
-    pub order: Order,
+pub(crate) struct Request {
+    pub(crate) order: Order,
     /// Whether `order.user` was given, and is not just the default.
-    pub names_user: bool,
+    pub(crate) names_user: bool,
     /// Whether to reissue all certificates in the directory.
-    pub renews: bool,
+    pub(crate) renews: bool,
 }
 
 /// Generates a CA, or issues certificates with the one in the directory. Returns what to print.
-pub fn run(request: &Request) -> Result<String, TlsError> {
+pub(crate) fn run(request: &Request) -> Result<String, TlsError> {
     let Request { order, names_user, renews } = request;
     let folder = Folder(&order.folder);
     let is_change = *names_user || !order.hosts.is_empty();

@@ -14,14 +14,14 @@ const NOTICE_MAX: u64 = 14 * 24 * 60 * 60;
 
 /// When a certificate that the node depends on expires.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Expiry {
+pub(crate) struct Expiry {
     /// In Unix seconds.
-    pub at: u64,
+    pub(crate) at: u64,
     /// When to start warning, in Unix seconds: two weeks ahead, or for the last fifth of a short
     /// lifetime, by when automatic renewal is overdue.
-    pub warn_at: u64,
+    pub(crate) warn_at: u64,
     /// The file that holds the certificate.
-    pub file: PathBuf,
+    pub(crate) file: PathBuf,
 }
 
 impl Expiry {
@@ -33,12 +33,12 @@ impl Expiry {
     }
 
     /// Negative once it has expired. `now` is in Unix seconds.
-    pub fn seconds_left(&self, now: u64) -> i64 {
+    pub(crate) fn seconds_left(&self, now: u64) -> i64 {
         self.at.cast_signed() - now.cast_signed()
     }
 
     /// The line for the log at this Unix time, once it is time to warn.
-    pub fn warning(&self, now: u64) -> Option<String> {
+    pub(crate) fn warning(&self, now: u64) -> Option<String> {
         let (file, end) = (self.file.display(), date(self.at));
         let verb = if now > self.at { "expired" } else { "expires" };
         (now >= self.warn_at).then(|| {

@@ -19,26 +19,26 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 /// The files of a certificate and its key.
 #[derive(Clone, Default)]
 pub struct Identity {
-    pub certificate: PathBuf,
-    pub key: PathBuf,
+    pub(crate) certificate: PathBuf,
+    pub(crate) key: PathBuf,
     /// Empty if the key is not encrypted.
-    pub password: String,
+    pub(crate) password: String,
 }
 
 /// Reads files and keeps a digest of their names and contents, so that a reload can detect changes.
 pub(super) struct Files(ring::digest::Context);
 
 impl Files {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(ring::digest::Context::new(&ring::digest::SHA256))
     }
 
-    pub fn digest(self) -> Vec<u8> {
+    pub(crate) fn digest(self) -> Vec<u8> {
         self.0.finish().as_ref().to_vec()
     }
 
     /// Reads a text file. Invalid UTF-8 becomes U+FFFD.
-    pub fn text(&mut self, path: &Path) -> Result<String, TlsError> {
+    pub(crate) fn text(&mut self, path: &Path) -> Result<String, TlsError> {
         let bytes = text_file::read(path, FILE_BYTES_MAX)
             .map_err(|source| TlsError::Io { path: path.to_owned(), source })?;
         self.0.update(path.as_os_str().as_encoded_bytes());
@@ -46,13 +46,13 @@ impl Files {
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
-    pub fn sections(&mut self, path: &Path) -> Result<Vec<pem::Pem>, TlsError> {
+    pub(crate) fn sections(&mut self, path: &Path) -> Result<Vec<pem::Pem>, TlsError> {
         // Discard the parser's error, which may quote part of a key.
         pem::parse_many(self.text(path)?).map_err(|_| problem(path, "the PEM data is malformed"))
     }
 
     /// Loads a certificate and its chain. The result starts with a well-formed certificate.
-    pub fn chain(&mut self, path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    pub(crate) fn chain(&mut self, path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
         let chain: Vec<_> = certificates(&self.sections(path)?).map(|(it, _)| it).collect();
         match chain.first().is_some_and(|own| Certificate::parse(own).is_ok()) {
             true => Ok(chain),
@@ -61,7 +61,7 @@ impl Files {
     }
 
     /// Loads a certificate chain and its private key.
-    pub fn identity(&mut self, identity: &Identity) -> Result<Arc<CertifiedKey>, TlsError> {
+    pub(crate) fn identity(&mut self, identity: &Identity) -> Result<Arc<CertifiedKey>, TlsError> {
         let path = &identity.certificate;
         let chain = self.chain(path)?;
         let own = Certificate::parse(&chain[0]).map_err(rustls::Error::from)?;
@@ -74,7 +74,7 @@ impl Files {
         Ok(Arc::new(CertifiedKey::new(chain, key)))
     }
 
-    pub fn key(&mut self, identity: &Identity) -> Result<PrivateKeyDer<'static>, TlsError> {
+    pub(crate) fn key(&mut self, identity: &Identity) -> Result<PrivateKeyDer<'static>, TlsError> {
         let Identity { key: path, password, .. } = identity;
         let sections = self.sections(path)?;
         let section = sections.into_iter().find(|section| section.tag().ends_with("PRIVATE KEY"));

@@ -72,9 +72,9 @@ pub enum Port {
 pub struct Keys {
     pub options: Options,
     /// When the node's certificate expires, in Unix seconds.
-    pub expires_at: Option<u64>,
+    pub(crate) expires_at: Option<u64>,
     /// The first expiry among the node's certificates and the CAs that it depends on.
-    pub expiry: Option<Expiry>,
+    pub(crate) expiry: Option<Expiry>,
     /// Problems with the files that do not prevent their use, for the log.
     pub warnings: Vec<String>,
     clients: Option<Arc<ServerConfig>>,
@@ -205,7 +205,7 @@ impl Keys {
     }
 
     /// Whether this node accepts only authenticated peers.
-    pub fn demands_proof(&self) -> bool {
+    pub(crate) fn demands_proof(&self) -> bool {
         self.nodes.is_some() && !self.options.proof_is_optional
     }
 
@@ -229,7 +229,7 @@ impl Keys {
     }
 
     /// The peer authentication method, for INFO.
-    pub fn proof_name(&self) -> &'static str {
+    pub(crate) fn proof_name(&self) -> &'static str {
         match self.nodes.as_ref().map(|proof| &*proof.verifier) {
             None => "none",
             Some(Verifier::Secret(_)) => "secret",
@@ -239,7 +239,7 @@ impl Keys {
 
     /// Whether a link that was opened with earlier keys may stay open. `session` is `None` for a
     /// plaintext link.
-    pub fn keeps_link(&self, session: Option<&Session>) -> bool {
+    pub(crate) fn keeps_link(&self, session: Option<&Session>) -> bool {
         let both = session.zip(self.nodes.as_ref());
         !self.demands_proof() || both.is_some_and(|(it, proof)| it.passes(&proof.verifier))
     }
@@ -251,7 +251,7 @@ impl Keys {
 
     /// For connecting to another node's announced port without peer authentication. That port is
     /// assumed to use TLS if this node's does.
-    pub fn for_unproven(&self) -> Result<Option<&Dialler>, TlsError> {
+    pub(crate) fn for_unproven(&self) -> Result<Option<&Dialler>, TlsError> {
         let none = || {
             setting(
                 "this node needs tls-ca-cert-file or a cluster-secret to connect to other nodes",
@@ -261,12 +261,12 @@ impl Keys {
     }
 
     /// For connecting to the source of REPLICAOF.
-    pub fn for_replication(&self) -> Option<&Dialler> {
+    pub(crate) fn for_replication(&self) -> Option<&Dialler> {
         self.outward.as_ref().filter(|_| self.options.replication)
     }
 
     /// For connecting to the target of MIGRATE. As in Redis, this follows `tls-cluster`.
-    pub fn for_migration(&self) -> Option<&Dialler> {
+    pub(crate) fn for_migration(&self) -> Option<&Dialler> {
         self.outward.as_ref().filter(|_| self.options.cluster)
     }
 }
@@ -386,19 +386,19 @@ fn suites(
 
 /// The current keys, shared by all of a node's threads. Clones refer to the same keys.
 #[derive(Clone, Default)]
-pub struct SharedKeys(Arc<Mutex<Arc<Keys>>>);
+pub(crate) struct SharedKeys(Arc<Mutex<Arc<Keys>>>);
 
 impl SharedKeys {
-    pub fn keys(&self) -> Arc<Keys> {
+    pub(crate) fn keys(&self) -> Arc<Keys> {
         self.lock().clone()
     }
 
-    pub fn replace(&self, keys: Keys) {
+    pub(crate) fn replace(&self, keys: Keys) {
         *self.lock() = Arc::new(keys);
     }
 
     /// Reloads the files and returns whether they changed. On error, the old keys stay in use.
-    pub fn reload(&self) -> Result<bool, TlsError> {
+    pub(crate) fn reload(&self) -> Result<bool, TlsError> {
         let former = self.keys();
         let loaded = Keys::load(former.options.clone())?;
         let mut keys = self.lock();

@@ -34,10 +34,12 @@ use std::path::PathBuf;
 
 pub(crate) use dial::is_rejection;
 pub use dial::{ClientOptions, Dialler, Stream};
-pub use expiry::Expiry;
-pub use files::Identity;
-pub use keys::{ClientAuth, Keys, Options, Port, SharedKeys};
-pub use session::{Gate, Mismatch, Refusal, Session, is_alert, is_hello};
+
+pub(crate) use files::Identity;
+pub(crate) use keys::{ClientAuth, SharedKeys};
+pub use keys::{Keys, Options, Port};
+pub use session::Session;
+pub(crate) use session::{Gate, Mismatch, Refusal, is_alert, is_hello};
 pub use x509::{UserField, names};
 
 /// The name of the application protocol (ALPN) between nodes.

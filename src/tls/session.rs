@@ -25,18 +25,18 @@ const NO_TLS: &[u8] = b"-ERR this port does not use TLS\r\n";
 const PLAIN_NODE: &[u8] = b"MfP1";
 
 /// Whether a connection's first bytes start a TLS handshake. No command or frame starts this way.
-pub fn is_hello(bytes: &[u8]) -> bool {
+pub(crate) fn is_hello(bytes: &[u8]) -> bool {
     bytes.starts_with(&HELLO)
 }
 
 /// Whether a reply is a TLS alert. No RESP reply starts this way.
-pub fn is_alert(bytes: &[u8]) -> bool {
+pub(crate) fn is_alert(bytes: &[u8]) -> bool {
     bytes.starts_with(&NEEDS_TLS[..2])
 }
 
 /// A client and a port disagree about TLS. The messages describe the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Mismatch {
+pub(crate) enum Mismatch {
     #[error("it accepts only TLS on this port")]
     NeedsTls,
     #[error("it does not use TLS on this port")]
@@ -44,12 +44,12 @@ pub enum Mismatch {
 }
 
 impl Mismatch {
-    pub fn is(error: &io::Error) -> bool {
+    pub(crate) fn is(error: &io::Error) -> bool {
         error.get_ref().is_some_and(|error| error.is::<Self>())
     }
 
     /// What a user of the tools should try after this error message. Empty for other errors.
-    pub fn advice(error: &str) -> &'static str {
+    pub(crate) fn advice(error: &str) -> &'static str {
         match () {
             () if error == Self::NeedsTls.to_string() => {
                 "; try --tls, with --cacert, --cert and --key as for redis-cli"
@@ -64,7 +64,7 @@ impl Mismatch {
 #[derive(Clone)]
 pub struct Gate {
     pub port: Port,
-    pub takes_plain: bool,
+    pub(crate) takes_plain: bool,
     pub(super) clients: Option<Arc<ServerConfig>>,
     pub(super) client_verifier: Option<Arc<Verifier>>,
     pub(super) nodes: Option<Arc<ServerConfig>>,
@@ -248,7 +248,7 @@ impl Session {
     }
 
     /// Encrypts plaintext. Precondition: the session is established.
-    pub fn seal(&mut self, plain: &[IoSlice<'_>]) {
+    pub(crate) fn seal(&mut self, plain: &[IoSlice<'_>]) {
         if let State::Running(connection) = &mut self.state {
             let sealed = connection.writer().write_vectored(plain).expect(MEMORY);
             debug_assert_eq!(sealed, plain.iter().map(|piece| piece.len()).sum::<usize>());
@@ -256,7 +256,7 @@ impl Session {
     }
 
     /// Queues a `close_notify`. Further calls do nothing.
-    pub fn close(&mut self) {
+    pub(crate) fn close(&mut self) {
         if let State::Running(connection) = &mut self.state {
             connection.send_close_notify();
         }
@@ -274,7 +274,7 @@ impl Session {
         }
     }
 
-    pub fn has_records(&self) -> bool {
+    pub(crate) fn has_records(&self) -> bool {
         matches!(&self.state, State::Running(connection) if connection.wants_write())
     }
 
@@ -288,12 +288,12 @@ impl Session {
     }
 
     /// Whether the remote side claims to be a node. The claim may be unverified.
-    pub fn claims_node(&self) -> bool {
+    pub(crate) fn claims_node(&self) -> bool {
         self.claims_node
     }
 
     /// Whether the remote side has authenticated as a node.
-    pub fn is_node(&self) -> bool {
+    pub(crate) fn is_node(&self) -> bool {
         self.claims_node && self.is_established()
     }
 

@@ -29,7 +29,7 @@ const CHAIN_LEN_MAX: usize = 8;
 
 #[derive(Debug)]
 pub(super) struct Trust {
-    pub authorities: Authorities,
+    pub(crate) authorities: Authorities,
     /// One for each of `authorities.trusted`.
     anchors: Vec<TrustAnchor<'static>>,
     /// For each of them, the positions of the others that have signed it. Empty for a root.
@@ -37,7 +37,7 @@ pub(super) struct Trust {
 }
 
 impl Trust {
-    pub fn new(authorities: Authorities) -> Arc<Self> {
+    pub(crate) fn new(authorities: Authorities) -> Arc<Self> {
         let anchors = authorities.trusted.iter().map(|it| it.anchor.clone()).collect();
         let all: Vec<_> = authorities.trusted.iter().map(Authority::certificate).collect();
         let issuers = all.iter().map(|it| {
@@ -48,7 +48,7 @@ impl Trust {
     }
 
     /// Checks everything about a certificate except its name.
-    pub fn check(
+    pub(crate) fn check(
         &self,
         own: &CertificateDer<'_>,
         chain: &[CertificateDer<'_>],

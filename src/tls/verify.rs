@@ -39,7 +39,7 @@ pub(super) enum Name {
 
 impl Verifier {
     /// Checks a certificate and its chain. `dialled` is `None` on the server side.
-    pub fn check(
+    pub(crate) fn check(
         &self,
         own: &CertificateDer<'_>,
         chain: &[CertificateDer<'_>],

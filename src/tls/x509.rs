@@ -65,22 +65,22 @@ pub(super) struct Certificate<'a> {
     bytes: &'a [u8],
     is_first_version: bool,
     /// The part that the signature covers.
-    pub signed: &'a [u8],
-    pub algorithm: &'a [u8],
-    pub signature: &'a [u8],
-    pub serial: &'a [u8],
-    pub issuer: &'a [u8],
-    pub subject: &'a [u8],
+    pub(crate) signed: &'a [u8],
+    pub(crate) algorithm: &'a [u8],
+    pub(crate) signature: &'a [u8],
+    pub(crate) serial: &'a [u8],
+    pub(crate) issuer: &'a [u8],
+    pub(crate) subject: &'a [u8],
     /// The whole SubjectPublicKeyInfo.
-    pub public_key: &'a [u8],
-    pub not_before: UnixTime,
-    pub not_after: UnixTime,
+    pub(crate) public_key: &'a [u8],
+    pub(crate) not_before: UnixTime,
+    pub(crate) not_after: UnixTime,
     /// The identifier and value of each extension.
     extensions: Vec<(&'a [u8], &'a [u8])>,
 }
 
 impl<'a> Certificate<'a> {
-    pub fn parse(bytes: &'a [u8]) -> Result<Self, CertificateError> {
+    pub(crate) fn parse(bytes: &'a [u8]) -> Result<Self, CertificateError> {
         Self::read(bytes).ok_or(CertificateError::BadEncoding)
     }
 
@@ -118,11 +118,11 @@ impl<'a> Certificate<'a> {
         })
     }
 
-    pub fn is_self_issued(&self) -> bool {
+    pub(crate) fn is_self_issued(&self) -> bool {
         self.issuer == self.subject
     }
 
-    pub fn common_name(&self) -> Option<&'a [u8]> {
+    pub(crate) fn common_name(&self) -> Option<&'a [u8]> {
         let mut attributes = parts(self.subject)?.into_iter().filter_map(parts).flatten();
         attributes.find_map(|attribute| match parts(attribute)?[..] {
             [COMMON_NAME, name] => value(name),
@@ -131,7 +131,7 @@ impl<'a> Certificate<'a> {
     }
 
     /// The host names and IP addresses among the subject alternative names.
-    pub fn hosts(&self) -> Vec<String> {
+    pub(crate) fn hosts(&self) -> Vec<String> {
         let names = self.extension(ALTERNATIVE_NAMES).and_then(parts).unwrap_or_default();
         let host = |name: &[u8]| match (name.first()?, value(name)?) {
             (0x82, name) => String::from_utf8(name.to_vec()).ok(),
@@ -142,28 +142,28 @@ impl<'a> Certificate<'a> {
         names.into_iter().filter_map(host).collect()
     }
 
-    pub fn key_identifier(&self) -> Option<&'a [u8]> {
+    pub(crate) fn key_identifier(&self) -> Option<&'a [u8]> {
         value(self.extension(KEY_IDENTIFIER)?)
     }
 
     /// Whether the key usage suits a handshake. These are OpenSSL's rules.
-    pub fn has_key_usage_for(&self, purpose: Purpose) -> bool {
+    pub(crate) fn has_key_usage_for(&self, purpose: Purpose) -> bool {
         let extra = if purpose == Purpose::Server { KEY_ENCIPHERMENT } else { 0 };
         self.allows_any(KEY_USAGE, DIGITAL_SIGNATURE | KEY_AGREEMENT | extra)
     }
 
-    pub fn has_extended_key_usage_for(&self, purpose: Purpose) -> bool {
+    pub(crate) fn has_extended_key_usage_for(&self, purpose: Purpose) -> bool {
         let lists = |all| parts(all).is_some_and(|all| all.contains(&purpose.identifier()));
         self.extension(EXTENDED_KEY_USAGE).is_none_or(lists)
     }
 
     /// Checks `nsCertType`, which the script that comes with Redis still sets.
-    pub fn has_netscape_type_for(&self, purpose: Purpose) -> bool {
+    pub(crate) fn has_netscape_type_for(&self, purpose: Purpose) -> bool {
         self.allows_any(NETSCAPE_TYPE, if purpose == Purpose::Client { 0x80 } else { 0x40 })
     }
 
     /// Whether it may sign certificates. As in OpenSSL, an old root needs no basic constraints.
-    pub fn is_authority(&self) -> bool {
+    pub(crate) fn is_authority(&self) -> bool {
         let is_marked = match self.extension(BASIC_CONSTRAINTS) {
             Some(_) => self.authority_flag().is_some(),
             None if self.is_first_version => self.is_self_issued(),
@@ -173,14 +173,14 @@ impl<'a> Certificate<'a> {
     }
 
     /// How many intermediate CAs may follow this one.
-    pub fn path_length(&self) -> Option<usize> {
+    pub(crate) fn path_length(&self) -> Option<usize> {
         let constraints = parts(self.extension(BASIC_CONSTRAINTS)?)?;
         u8::from_der(constraints.last()?).ok().map(usize::from)
     }
 
     /// For a version 1 or `CA:TRUE` certificate, a copy in version 3 with `CA:FALSE`. The copy has
     /// the original's signature, which does not match it.
-    pub fn as_end_entity(&self) -> Option<CertificateDer<'static>> {
+    pub(crate) fn as_end_entity(&self) -> Option<CertificateDer<'static>> {
         if let Some(flag) = self.authority_flag() {
             let mut copy = self.bytes.to_vec();
             copy[self.bytes.element_offset(flag)?] = 0;

@@ -19,12 +19,12 @@ tests_of() {
     src/shard/*) echo shard_model cluster=shards::migration ;;
     src/node/sharding/* | src/cli/@(shard|job)/*) echo cluster=shards::{migration,reshard,start} ;;
     src/node/roles/net/* | src/net/*) echo cluster={protocol,pipelines,replies,links}:: ;;
+    src/node/@(commands|shared/session)/*) echo coverage cluster={clients,transactions}::folded ;;
     src/node/@(roles|shared)/*)
         echo mayfly=node::roles::cores:: cluster={failover,blocking,slow_requests}:: ;;
-    src/node/@(commands|session)/*) echo coverage cluster={clients,transactions}::folded ;;
-    src/node/@(bootstrap|lifecycle|recovery)/*) echo cluster={bootstrap,stop,recovery}:: ;;
+    src/node/cluster/*) echo cluster={bootstrap,stop,recovery}:: ;;
     src/node/memory/*) echo cluster={backstop,node_limit}:: ;;
-    src/node/@(import|export)/* | src/backup/* | src/cli/@(backup|import|restore)/*)
+    src/node/redis/* | src/backup/* | src/cli/@(backup|import|restore)/*)
         echo cluster=data::{import,backup,restore} ;;
     src/@(cli|config)/* | src/main.rs | tests/cluster/cli.rs) echo cli coverage ;;
     src/*/*) ;;

@@ -8,7 +8,7 @@ const FILE_LINES_MAX: usize = 800;
 const COLUMNS_MAX: usize = 100;
 
 /// Folders and files without I/O, clocks, ambient randomness and runtimes.
-pub const PURE: [&str; 19] = [
+pub const PURE: [&str; 18] = [
     "src/base/address.rs",
     "src/backup/cold_start/",
     "src/raft/",
@@ -20,7 +20,6 @@ pub const PURE: [&str; 19] = [
     "src/node/memory/rule/",
     "src/net/resp/",
     "src/net/frame/",
-    "src/raft/wire.rs",
     "src/numbers.rs",
     "src/base/random.rs",
     "src/base/resp.rs",

@@ -7,21 +7,21 @@ use crate::numbers::{ClusterId, Millis};
 /// Allows for the download, and for the time until a node notices the file.
 const GRACE_MS: Millis = 5000;
 
-pub struct Cluster {
-    pub id: ClusterId,
-    pub created_seconds: u64,
+pub(crate) struct Cluster {
+    pub(crate) id: ClusterId,
+    pub(crate) created_seconds: u64,
     /// A shard may load its slots from the files of other shards.
-    pub is_shard: bool,
+    pub(crate) is_shard: bool,
     /// When the last backup was saved, if the nodes have had time to notice one.
-    pub saved_ms: Option<Millis>,
+    pub(crate) saved_ms: Option<Millis>,
     /// 0 without a schedule.
-    pub interval_ms: Millis,
+    pub(crate) interval_ms: Millis,
     /// The lowest memory limit among the voters.
-    pub memory_limit: u64,
+    pub(crate) memory_limit: u64,
 }
 
 #[derive(Debug)]
-pub enum Risk<'a> {
+pub(crate) enum Risk<'a> {
     Waits(&'a Obstacle<'a>),
     Damaged(&'a File),
     /// It would not load the cluster's recent backups, but this or nothing.
@@ -32,12 +32,12 @@ pub enum Risk<'a> {
 }
 
 /// The age at which the last backup of a schedule is overdue.
-pub fn overdue_ms(interval_ms: Millis) -> Millis {
+pub(crate) fn overdue_ms(interval_ms: Millis) -> Millis {
     interval_ms.saturating_mul(2).saturating_add(GRACE_MS)
 }
 
 /// Why a cold start would not bring the last backup back by itself.
-pub fn risk<'a>(plan: &'a Plan<'a>, cluster: &Cluster) -> Option<Risk<'a>> {
+pub(crate) fn risk<'a>(plan: &'a Plan<'a>, cluster: &Cluster) -> Option<Risk<'a>> {
     let load = match plan {
         Plan::Empty => return cluster.saved_ms.map(|_| Risk::Outdated(None)),
         Plan::Wait(Obstacle::Pending(_)) => return None,
@@ -70,7 +70,7 @@ pub fn risk<'a>(plan: &'a Plan<'a>, cluster: &Cluster) -> Option<Risk<'a>> {
     (!fits(load, cluster.memory_limit)).then(|| Risk::TooLarge { needed: needed() })
 }
 
-pub fn fits(load: &Load<'_>, memory_limit: u64) -> bool {
+pub(crate) fn fits(load: &Load<'_>, memory_limit: u64) -> bool {
     // The write that fills a node takes it slightly beyond its ceiling.
     let pools = Pools::of(memory_limit);
     let (bytes, peak) = (load.bytes(), peak_bytes(load));

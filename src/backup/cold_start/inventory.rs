@@ -11,27 +11,27 @@ use crate::shard::SlotSet;
 const FIELD: &str = "health_load";
 
 /// A backup is dated by its cluster's clock, from which that of a machine may differ this much.
-pub const SKEW_MS_MAX: Millis = 5000;
+pub(crate) const SKEW_MS_MAX: Millis = 5000;
 
 /// The characters that would end a value in INFO. `%` comes first.
 const ESCAPES: [(&str, &str); 5] =
     [("%", "%25"), (",", "%2C"), ("=", "%3D"), ("\n", "%0A"), ("\r", "%0D")];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Inventory {
-    pub source: Source,
-    pub path: String,
+pub(crate) struct Inventory {
+    pub(crate) source: Source,
+    pub(crate) path: String,
     /// The slots that the node would load.
-    pub slots: SlotSet,
-    pub files: Vec<File>,
+    pub(crate) slots: SlotSet,
+    pub(crate) files: Vec<File>,
     /// Empty unless the node is to be a shard.
-    pub placement: Placement,
+    pub(crate) placement: Placement,
     /// Why the source is missing or unreadable.
-    pub error: String,
+    pub(crate) error: String,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Source {
+pub(crate) enum Source {
     /// The node has no `--load`.
     #[default]
     None,
@@ -60,40 +60,40 @@ const SOURCES: [(Source, &str); 7] = [
 
 /// Numbers that are not known are 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct File {
-    pub name: String,
+pub(crate) struct File {
+    pub(crate) name: String,
     /// The time in its name, which orders unreadable files too.
-    pub stamp: u64,
-    pub cluster: ClusterId,
-    pub state: State,
+    pub(crate) stamp: u64,
+    pub(crate) cluster: ClusterId,
+    pub(crate) state: State,
     /// Why it is not intact.
-    pub error: String,
+    pub(crate) error: String,
     /// All slots if they are not known.
-    pub slots: SlotSet,
-    pub time_ms: Millis,
+    pub(crate) slots: SlotSet,
+    pub(crate) time_ms: Millis,
     /// How much earlier than that it may have been saved. See [`File::seen_at`].
-    pub ahead_ms: Millis,
-    pub keys: u64,
+    pub(crate) ahead_ms: Millis,
+    pub(crate) keys: u64,
     /// The size of its data in memory.
-    pub bytes: u64,
+    pub(crate) bytes: u64,
     /// See [`Manifest::largest_element`].
-    pub largest_element: u64,
-    pub created_ms: Millis,
-    pub was_restored: bool,
-    pub mark: Mark,
-    pub lineage: Lineage,
-    pub databases: Vec<Database>,
+    pub(crate) largest_element: u64,
+    pub(crate) created_ms: Millis,
+    pub(crate) was_restored: bool,
+    pub(crate) mark: Mark,
+    pub(crate) lineage: Lineage,
+    pub(crate) databases: Vec<Database>,
     /// `None` if its cluster did not record flushes.
-    pub flushes: Option<Flushes>,
-    pub shard: String,
-    pub sharded_cluster: u128,
+    pub(crate) flushes: Option<Flushes>,
+    pub(crate) shard: String,
+    pub(crate) sharded_cluster: u128,
     /// Published only as part of the inventory's placement.
-    pub map: ShardMap,
+    pub(crate) map: ShardMap,
 }
 
 /// Best first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum State {
+pub(crate) enum State {
     #[default]
     Intact,
     /// An operator may be able to fix this, so the data is not lost.
@@ -105,11 +105,11 @@ const STATES: [(State, &str); 3] =
     [(State::Intact, "intact"), (State::Unreadable, "unreadable"), (State::Corrupt, "corrupt")];
 
 impl File {
-    pub fn named(name: String) -> Self {
+    pub(crate) fn named(name: String) -> Self {
         Self { name, slots: SlotSet::all(), ..Self::default() }
     }
 
-    pub fn with_manifest(self, manifest: Manifest) -> Self {
+    pub(crate) fn with_manifest(self, manifest: Manifest) -> Self {
         Self {
             slots: manifest.slots,
             time_ms: manifest.time_ms,
@@ -131,12 +131,12 @@ impl File {
 
     /// Compares its date with this machine's clock. A file dated in the future may have been
     /// saved at any time. Copying a file only advances `modified_ms`, so it causes no doubt.
-    pub fn seen_at(self, modified_ms: Millis, now_ms: Millis) -> Self {
+    pub(crate) fn seen_at(self, modified_ms: Millis, now_ms: Millis) -> Self {
         let saved_ms = if self.time_ms > now_ms + SKEW_MS_MAX { 0 } else { modified_ms };
         Self { ahead_ms: self.time_ms.saturating_sub(saved_ms + SKEW_MS_MAX), ..self }
     }
 
-    pub fn is_intact(&self) -> bool {
+    pub(crate) fn is_intact(&self) -> bool {
         self.state == State::Intact
     }
 
@@ -260,14 +260,14 @@ impl File {
 
 impl Inventory {
     /// Limits the slots to those that a shard gets according to these files, or else to `fallback`.
-    pub fn for_shard(self, starter: Starter<'_>, fallback: SlotSet) -> Self {
+    pub(crate) fn for_shard(self, starter: Starter<'_>, fallback: SlotSet) -> Self {
         // An operator who names the file of another shard is assigning the slots by hand.
         let counts = |it: &&File| self.source != Source::File || it.shard == starter.name;
         let placement = Placement::of(self.files.iter().filter(counts));
         Self { slots: placement.slots_for(starter).unwrap_or(fallback), placement, ..self }
     }
 
-    pub fn fields(&self) -> Vec<(String, String)> {
+    pub(crate) fn fields(&self) -> Vec<(String, String)> {
         let Placement { time_ms, cluster, map, saved } = &self.placement;
         let if_placed = |text: std::fmt::Arguments<'_>| {
             if *time_ms > 0 { text.to_string() } else { String::new() }
@@ -290,7 +290,7 @@ impl Inventory {
     }
 
     /// Reads the values of [`Self::fields`]. `None` if there are none.
-    pub fn from_values<'a>(mut values: impl Iterator<Item = &'a str>) -> Option<Self> {
+    pub(crate) fn from_values<'a>(mut values: impl Iterator<Item = &'a str>) -> Option<Self> {
         let head = values.next()?;
         Some(Self {
             source: value_in(&SOURCES, &part(head, "source"))?,

@@ -14,18 +14,18 @@ const EMPTIED_KEYS_MIN: u64 = 10;
 
 /// The keys in an older and a newer copy of the data.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Change {
+pub(crate) struct Change {
     /// `None` for all databases together.
-    pub database: Option<u8>,
-    pub before: u64,
+    pub(crate) database: Option<u8>,
+    pub(crate) before: u64,
     /// Those of `before` that have no TTL.
-    pub persistent: u64,
-    pub after: u64,
+    pub(crate) persistent: u64,
+    pub(crate) after: u64,
 }
 
 impl Change {
     /// Whether the older copy must be kept.
-    pub fn is_loss(&self) -> bool {
+    pub(crate) fn is_loss(&self) -> bool {
         let is_emptied = self.after == 0 && self.persistent >= EMPTIED_KEYS_MIN;
         self.before > self.after.saturating_mul(2)
             && (self.database.is_none() || self.before >= HALVED_KEYS_MIN || is_emptied)
@@ -37,13 +37,13 @@ impl Change {
     }
 
     /// Names the database, as the continuation of "keys".
-    pub fn place(&self) -> String {
+    pub(crate) fn place(&self) -> String {
         self.database.map_or(String::new(), |number| format!(" in database {number}"))
     }
 }
 
 /// The change of each guarded database in `old`, and then that of the total.
-pub fn changes(old: &[Database], new: &[Database]) -> Vec<Change> {
+pub(crate) fn changes(old: &[Database], new: &[Database]) -> Vec<Change> {
     let change = |old: &Database| Change {
         database: Some(old.number),
         before: old.keys,

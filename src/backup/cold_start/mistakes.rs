@@ -14,7 +14,7 @@ use crate::numbers::Millis;
 use crate::shard::SlotSet;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub(crate) enum Kind {
     Flush,
     /// Most keys without a TTL are gone without a flush. A drained queue looks the same, so this is
     /// never reported.
@@ -23,20 +23,20 @@ pub enum Kind {
 
 /// A loss of keys that some backup can undo.
 #[derive(Clone, Debug)]
-pub struct Mistake<'a> {
-    pub kind: Kind,
+pub(crate) struct Mistake<'a> {
+    pub(crate) kind: Kind,
     /// The record, or else an estimate.
-    pub flush: Flush,
+    pub(crate) flush: Flush,
     /// The last copies of the lost keys, newest first. Invariant: not empty.
-    pub before: Vec<&'a File>,
+    pub(crate) before: Vec<&'a File>,
     /// The files of other shards that complete this backup.
     rest: Vec<&'a File>,
     /// The file that shows the loss.
-    pub after: &'a File,
+    pub(crate) after: &'a File,
 }
 
 /// Those of a folder, newest first.
-pub struct Mistakes<'a> {
+pub(crate) struct Mistakes<'a> {
     all: Vec<Mistake<'a>>,
     /// The intact files, newest first.
     files: Vec<&'a File>,
@@ -46,16 +46,16 @@ pub struct Mistakes<'a> {
 
 /// How `mayfly restore` gets the data from before a recent flush.
 #[derive(Debug)]
-pub struct Undo {
-    pub what: String,
+pub(crate) struct Undo {
+    pub(crate) what: String,
     /// The stamp for `--at`.
-    pub until: u64,
+    pub(crate) until: u64,
     /// The newer backups still lack most of the keys.
-    pub is_open: bool,
+    pub(crate) is_open: bool,
 }
 
 impl<'a> Mistakes<'a> {
-    pub fn among(files: impl IntoIterator<Item = &'a File>) -> Self {
+    pub(crate) fn among(files: impl IntoIterator<Item = &'a File>) -> Self {
         let mut files = Vec::from_iter(files.into_iter().filter(|it| it.is_intact()));
         files.sort_by(|a, b| b.recency().cmp(&a.recency()));
         let now_ms = files.first().map_or(0, |it| it.time_ms);
@@ -127,13 +127,13 @@ impl<'a> Mistakes<'a> {
         all
     }
 
-    pub fn recent_flushes(&self) -> impl Iterator<Item = &Mistake<'a>> {
+    pub(crate) fn recent_flushes(&self) -> impl Iterator<Item = &Mistake<'a>> {
         self.all.iter().filter(|it| it.kind == Kind::Flush && it.flush.is_recent(self.now_ms))
     }
 
     /// Those that get a backup of their own: for each database, its last flush, and its
     /// [largest](Flush::largest) flushes and deletions.
-    pub fn pinned(&self) -> Vec<&Mistake<'a>> {
+    pub(crate) fn pinned(&self) -> Vec<&Mistake<'a>> {
         let mut groups: BTreeMap<_, Vec<&Mistake<'a>>> = BTreeMap::new();
         for it in &self.all {
             let key = (it.kind == Kind::Deletions, it.flush.database, &it.after.shard);
@@ -150,7 +150,7 @@ impl<'a> Mistakes<'a> {
 
     /// One for each backup that precedes a recent flush, newest first. With a `database`, the
     /// flushes of others are left out.
-    pub fn undos(&self, database: Option<u64>) -> Vec<Undo> {
+    pub(crate) fn undos(&self, database: Option<u64>) -> Vec<Undo> {
         let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for it in self.recent_flushes() {
             if database.is_none_or(|number| number == u64::from(it.flush.database)) {
@@ -180,14 +180,14 @@ impl<'a> Mistakes<'a> {
 impl<'a> Mistake<'a> {
     /// The files that rotation keeps for it. A cold start forgets the records, so the last file
     /// that has one must stay too.
-    pub fn files(&self) -> impl Iterator<Item = &'a File> {
+    pub(crate) fn files(&self) -> impl Iterator<Item = &'a File> {
         let after = (self.kind == Kind::Flush).then_some(self.after);
         self.before.iter().chain(&self.rest).copied().chain(after)
     }
 }
 
 /// Names some flushes as one, as the continuation of "follows".
-pub fn describe<'m, 'a: 'm>(mistakes: impl IntoIterator<Item = &'m Mistake<'a>>) -> String {
+pub(crate) fn describe<'m, 'a: 'm>(mistakes: impl IntoIterator<Item = &'m Mistake<'a>>) -> String {
     let all = Vec::from_iter(mistakes);
     let numbers = BTreeSet::from_iter(all.iter().map(|it| it.flush.database));
     // Repeated flushes of a database have mostly deleted the same keys.
@@ -201,12 +201,12 @@ pub fn describe<'m, 'a: 'm>(mistakes: impl IntoIterator<Item = &'m Mistake<'a>>)
     format!("a flush of {} ({size})", name(&numbers))
 }
 
-pub fn name(databases: &BTreeSet<u8>) -> String {
+pub(crate) fn name(databases: &BTreeSet<u8>) -> String {
     let numbers = Vec::from_iter(databases.iter().map(u8::to_string)).join(", ");
     format!("database{} {numbers}", if databases.len() == 1 { "" } else { "s" })
 }
 
-pub fn size_and_user(keys: u64, user: &str) -> String {
+pub(crate) fn size_and_user(keys: u64, user: &str) -> String {
     let by = if user.is_empty() { "" } else { ", by user " };
     format!("{keys} key{}{by}{user}", if keys == 1 { "" } else { "s" })
 }

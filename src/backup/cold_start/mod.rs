@@ -5,16 +5,16 @@
 //! [`forecast`] compares it with the running cluster, and [`rotation`] keeps the files it needs.
 //! [`mistakes`] finds the flushes between them.
 
-pub mod forecast;
+pub(crate) mod forecast;
 mod inventory;
-pub mod loss;
-pub mod mistakes;
+pub(crate) mod loss;
+pub(crate) mod mistakes;
 mod placement;
 mod plan;
-pub mod rotation;
+pub(crate) mod rotation;
 #[cfg(test)]
 mod tests;
 
-pub use self::inventory::{File, Inventory, SKEW_MS_MAX, Source, State};
-pub use self::placement::{Placement, Starter};
-pub use self::plan::{Choice, Load, Obstacle, Plan, Site, plan};
+pub(crate) use self::inventory::{File, Inventory, SKEW_MS_MAX, Source, State};
+pub(crate) use self::placement::{Placement, Starter};
+pub(crate) use self::plan::{Choice, Load, Obstacle, Plan, Site, plan};

@@ -13,27 +13,27 @@ use crate::shard::{Claim, SlotSet};
 
 /// What some backups say about the slots.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Placement {
+pub(crate) struct Placement {
     /// The time of the newest backup, and the id of its sharded cluster. Epochs start over with
     /// each such id.
-    pub time_ms: Millis,
-    pub cluster: u128,
-    pub map: ShardMap,
+    pub(crate) time_ms: Millis,
+    pub(crate) cluster: u128,
+    pub(crate) map: ShardMap,
     /// The shard that has saved the newest copy of each slot, with that copy's time as the epoch.
-    pub saved: Vec<Claim>,
+    pub(crate) saved: Vec<Claim>,
 }
 
 /// The options of a starting shard.
 #[derive(Clone, Copy)]
-pub struct Starter<'a> {
-    pub name: &'a str,
-    pub initial_shards: &'a [String],
-    pub initial_slots: &'a SlotSet,
+pub(crate) struct Starter<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) initial_shards: &'a [String],
+    pub(crate) initial_slots: &'a SlotSet,
 }
 
 impl Placement {
     /// Corrupt files count too, because nodes differ in which ones they have verified.
-    pub fn of<'a>(files: impl Iterator<Item = &'a File>) -> Self {
+    pub(crate) fn of<'a>(files: impl Iterator<Item = &'a File>) -> Self {
         let of_file = |it: &File| Self {
             time_ms: it.time_ms,
             cluster: it.sharded_cluster,
@@ -48,7 +48,7 @@ impl Placement {
     }
 
     /// The result does not depend on the order.
-    pub fn merged<'a>(all: impl IntoIterator<Item = &'a Self>) -> Self {
+    pub(crate) fn merged<'a>(all: impl IntoIterator<Item = &'a Self>) -> Self {
         let mut all = Vec::from_iter(all);
         all.sort_by_key(|&it| Reverse((it.time_ms, it.cluster, &it.map.shards)));
         let Some(&&Self { time_ms, cluster, .. }) = all.first() else { return Self::default() };
@@ -64,7 +64,7 @@ impl Placement {
     ///
     /// If shards have separate folders, the owner of a slot that has just moved has no copy of it.
     /// The slot then returns to the shard that has. Those slots are the second result.
-    pub fn agreed(nodes: &[(String, Self)]) -> (Self, SlotSet) {
+    pub(crate) fn agreed(nodes: &[(String, Self)]) -> (Self, SlotSet) {
         let mut all = Self::merged(nodes.iter().map(|it| &it.1));
         let mut returns = Vec::new();
         for copy in &all.saved {
@@ -88,7 +88,7 @@ impl Placement {
     }
 
     /// `None` if the options decide. That is the same for all shards with the same list.
-    pub fn slots_for(&self, starter: Starter<'_>) -> Option<SlotSet> {
+    pub(crate) fn slots_for(&self, starter: Starter<'_>) -> Option<SlotSet> {
         let (ShardMap { shards, claims }, listed) = (&self.map, starter.initial_shards);
         let slots_of = |name: &str| slots(claims.iter().filter(|it| it.owner == name));
         let can_enroll = |name: &str| slots_of(name).ranges().count() <= SHARD_INITIAL_RANGES_MAX;

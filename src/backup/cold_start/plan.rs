@@ -26,14 +26,14 @@ const SKIPPED_MAX: usize = 16;
 
 /// A node and what it can load.
 #[derive(Clone, Copy, Debug)]
-pub struct Site<'a> {
-    pub node: &'a str,
-    pub inventory: &'a Inventory,
+pub(crate) struct Site<'a> {
+    pub(crate) node: &'a str,
+    pub(crate) inventory: &'a Inventory,
 }
 
 /// An operator's decision.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Choice {
+pub(crate) enum Choice {
     #[default]
     Newest,
     /// These files, whatever else there is. Other slots come from the same folder, if it has them.
@@ -42,26 +42,26 @@ pub enum Choice {
 }
 
 #[derive(Debug)]
-pub enum Plan<'a> {
+pub(crate) enum Plan<'a> {
     Empty,
     Load(Load<'a>),
     Wait(Obstacle<'a>),
 }
 
 #[derive(Clone, Debug)]
-pub struct Load<'a> {
-    pub site: Site<'a>,
+pub(crate) struct Load<'a> {
+    pub(crate) site: Site<'a>,
     /// Each with the slots to take from it. The first also provides functions, users and settings.
-    pub files: Vec<(&'a File, SlotSet)>,
+    pub(crate) files: Vec<(&'a File, SlotSet)>,
     /// Newer files that are not loaded.
-    pub skipped: Vec<&'a File>,
+    pub(crate) skipped: Vec<&'a File>,
     /// The recent flushes whose keys these files still lack, and older ones have.
-    pub flushes: Vec<Mistake<'a>>,
-    pub missing: SlotSet,
+    pub(crate) flushes: Vec<Mistake<'a>>,
+    pub(crate) missing: SlotSet,
 }
 
 #[derive(Debug)]
-pub enum Obstacle<'a> {
+pub(crate) enum Obstacle<'a> {
     Pending(Site<'a>),
     /// There should be data, but no node has any.
     Nothing(Site<'a>),
@@ -89,7 +89,7 @@ pub enum Obstacle<'a> {
 }
 
 /// Among equally good sites, the first one loads.
-pub fn plan<'a>(sites: &[Site<'a>], choice: &Choice) -> Plan<'a> {
+pub(crate) fn plan<'a>(sites: &[Site<'a>], choice: &Choice) -> Plan<'a> {
     let with = |source| sites.iter().copied().filter(move |it| it.inventory.source == source);
     // A node with older backups, or none, does not know where the slots have moved.
     let latest_ms = sites.iter().map(|it| it.inventory.placement.time_ms).max();
@@ -284,21 +284,21 @@ impl<'a> Load<'a> {
         (!names.is_empty() && !slots.is_empty()).then_some(load)
     }
 
-    pub fn names(&self) -> Vec<String> {
+    pub(crate) fn names(&self) -> Vec<String> {
         self.files.iter().map(|it| it.0.name.clone()).collect()
     }
 
     /// That of the oldest file.
-    pub fn time_ms(&self) -> Millis {
+    pub(crate) fn time_ms(&self) -> Millis {
         self.files.iter().map(|it| it.0.time_ms).min().unwrap_or(0)
     }
 
-    pub fn keys(&self) -> u64 {
+    pub(crate) fn keys(&self) -> u64 {
         self.total(|it| it.keys, |it| it.keys)
     }
 
     /// The size in memory.
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.total(|it| it.bytes, |it| it.bytes)
     }
 
@@ -317,7 +317,7 @@ impl<'a> Load<'a> {
     }
 
     /// The lineage of the cluster or `shard` that loads this.
-    pub fn lineage(&self, shard: &str) -> Lineage {
+    pub(crate) fn lineage(&self, shard: &str) -> Lineage {
         let files = || self.files.iter().map(|it| it.0);
         let parent = files().find(|it| it.shard == shard).or_else(|| files().next());
         Lineage {
@@ -329,13 +329,13 @@ impl<'a> Load<'a> {
     }
 
     /// The slots that were missing when the clusters which saved these files had started.
-    pub fn unrestored(&self) -> SlotSet {
+    pub(crate) fn unrestored(&self) -> SlotSet {
         let missing = self.files.iter().map(|it| it.0.lineage.missing.intersection(&it.1));
         missing.fold(SlotSet::default(), |all, it| all.union(&it))
     }
 
     /// The slots that have moved away from `shard`, whose folder still has their newest copy.
-    pub fn departed(&self, shard: &str) -> SlotSet {
+    pub(crate) fn departed(&self, shard: &str) -> SlotSet {
         let Inventory { placement, slots, .. } = self.site.inventory;
         let saved = super::placement::slots(placement.saved.iter().filter(|it| it.owner == shard));
         let elsewhere = placement.map.claims.iter().filter(|it| it.owner != shard);
@@ -343,7 +343,7 @@ impl<'a> Load<'a> {
     }
 
     /// Why this may not be the data that the operator expects.
-    pub fn warnings(&self) -> Vec<String> {
+    pub(crate) fn warnings(&self) -> Vec<String> {
         let skipped = self.skipped.iter().take(SKIPPED_MAX).map(|it| match it.state {
             State::Intact => format!("another node has the newer {}", it.name),
             _ => format!("the newer {} is skipped ({})", it.name, it.error),
@@ -363,12 +363,12 @@ impl<'a> Load<'a> {
 
 impl Inventory {
     /// The plan of a node that has no peers.
-    pub fn plan(&self, choice: &Choice) -> Plan<'_> {
+    pub(crate) fn plan(&self, choice: &Choice) -> Plan<'_> {
         plan(&[Site { node: "this node", inventory: self }], choice)
     }
 
     /// The files on which the node's plan depends.
-    pub fn decisive_files(&self, choice: &Choice) -> Vec<&File> {
+    pub(crate) fn decisive_files(&self, choice: &Choice) -> Vec<&File> {
         let (loads, mut files) = match self.plan(choice) {
             Plan::Load(load) | Plan::Wait(Obstacle::Incomplete(load)) => (vec![load], Vec::new()),
             Plan::Wait(Obstacle::Emptier { newest, fuller }) => (vec![newest, *fuller], Vec::new()),
@@ -388,7 +388,7 @@ impl Inventory {
     }
 
     /// What other nodes need to know. Unlike a folder, it does not grow with time.
-    pub fn summary(&self) -> Self {
+    pub(crate) fn summary(&self) -> Self {
         let mut decisive = self.decisive_files(&Choice::Newest);
         // By the newer slot map of another node, this shard may need the files of other shards.
         let whole =
@@ -411,7 +411,7 @@ impl Inventory {
 
 impl Obstacle<'_> {
     /// How to remove the obstacle without giving up any data.
-    pub fn remedy(&self) -> String {
+    pub(crate) fn remedy(&self) -> String {
         match self {
             Self::Pending(_) => "Wait a moment".to_owned(),
             Self::Nothing(site) => format!("Put a backup at {site}"),

@@ -11,7 +11,7 @@ use crate::shard::SlotSet;
 /// file of each interval is better than any other, and otherwise the newer one is. So two processes
 /// cannot delete each other's last. An unreadable file may hold anything, and stays. So does one
 /// without flush records, since nothing shows whether it is the last before a flush.
-pub fn expired(inventory: &Inventory, keep: u32, interval_ms: Option<Millis>) -> Vec<&File> {
+pub(crate) fn expired(inventory: &Inventory, keep: u32, interval_ms: Option<Millis>) -> Vec<&File> {
     let protected = protected(inventory);
     let shards: BTreeSet<_> = inventory.files.iter().map(|it| &it.shard).collect();
     let groups =
@@ -65,7 +65,7 @@ fn surplus<'a>(
 
 /// The files that stay whatever their age: those that decide a cold start, the last one of each
 /// history or abandoned branch, and the last ones before some mistakes.
-pub fn protected(inventory: &Inventory) -> Vec<&File> {
+pub(crate) fn protected(inventory: &Inventory) -> Vec<&File> {
     let mut protected = inventory.decisive_files(&Choice::Newest);
     let all: Vec<_> = newest_first(inventory).into_iter().filter(|it| it.is_intact()).collect();
     for (position, &file) in all.iter().enumerate() {

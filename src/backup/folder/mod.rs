@@ -3,7 +3,7 @@
 //! A backup is named `mayfly-TIME-CLUSTER[-SHARD].rdb`, so two clusters never use the same name. A
 //! file with any other name is never deleted, and is ignored if the folder has backups.
 
-pub mod omissions;
+pub(crate) mod omissions;
 mod scan;
 
 use std::fs::{self, File};
@@ -11,7 +11,7 @@ use std::io::{self, BufRead, BufReader, Read, Seek};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-pub use self::scan::{backdate, check_date, lists_its_files, path_of, scan, verified};
+pub(crate) use self::scan::{backdate, check_date, lists_its_files, path_of, scan, verified};
 use crate::backup::cold_start::Starter;
 use crate::base::calendar::timestamp;
 use crate::config::ShardOptions;
@@ -27,17 +27,17 @@ use crate::shard::{SlotSet, is_valid_name};
 const READ_BYTES: usize = 256 << 10;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Backup {
+pub(crate) struct Backup {
     /// The digits of its UTC time, from the year to the millisecond.
-    pub stamp: u64,
-    pub cluster: ClusterId,
+    pub(crate) stamp: u64,
+    pub(crate) cluster: ClusterId,
     /// Empty if the cluster is not sharded.
-    pub shard: String,
-    pub path: PathBuf,
+    pub(crate) shard: String,
+    pub(crate) path: PathBuf,
 }
 
 impl Backup {
-    pub fn new(folder: &Path, cluster: ClusterId, manifest: &Manifest) -> Option<Self> {
+    pub(crate) fn new(folder: &Path, cluster: ClusterId, manifest: &Manifest) -> Option<Self> {
         let Manifest { time_ms: ms, shard, .. } = manifest;
         let time = timestamp(*ms).replace(['-', ':'], "");
         let dash = if shard.is_empty() { "" } else { "-" };
@@ -58,16 +58,16 @@ impl Backup {
     }
 
     /// Reads only the start of the file, so it does not show that the file is intact.
-    pub fn manifest(&self) -> io::Result<Manifest> {
+    pub(crate) fn manifest(&self) -> io::Result<Manifest> {
         read_manifest(BufReader::new(&File::open(&self.path)?))
     }
 
-    pub fn verify(&self) -> io::Result<Manifest> {
+    pub(crate) fn verify(&self) -> io::Result<Manifest> {
         verify(&File::open(&self.path)?)
     }
 }
 
-pub fn starter(options: &ShardOptions) -> Starter<'_> {
+pub(crate) fn starter(options: &ShardOptions) -> Starter<'_> {
     let ShardOptions { name, initial_shards, initial_slots, .. } = options;
     Starter { name, initial_shards, initial_slots }
 }
@@ -77,7 +77,7 @@ fn names(folder: &Path) -> io::Result<Vec<String>> {
 }
 
 /// The backups of all shards, newest first.
-pub fn list(folder: &Path) -> io::Result<Vec<Backup>> {
+pub(crate) fn list(folder: &Path) -> io::Result<Vec<Backup>> {
     let mut all: Vec<_> =
         names(folder)?.iter().filter_map(|it| Backup::parse(folder, it)).collect();
     all.sort_by(|a, b| b.cmp(a));
@@ -85,12 +85,12 @@ pub fn list(folder: &Path) -> io::Result<Vec<Backup>> {
 }
 
 /// Whether the folder has anything that may be a backup.
-pub fn has_rdb_files(folder: &Path) -> io::Result<bool> {
+pub(crate) fn has_rdb_files(folder: &Path) -> io::Result<bool> {
     Ok(names(folder)?.iter().any(|name| name.ends_with(".rdb")))
 }
 
 /// The number of keys in each of these slots, according to the newest backup that records it.
-pub fn keys_by_slot(folder: &Path, mut slots: SlotSet) -> Vec<(u16, u64)> {
+pub(crate) fn keys_by_slot(folder: &Path, mut slots: SlotSet) -> Vec<(u16, u64)> {
     let mut keys = Vec::new();
     for backup in list(folder).unwrap_or_default() {
         if slots.is_empty() {
@@ -106,7 +106,7 @@ pub fn keys_by_slot(folder: &Path, mut slots: SlotSet) -> Vec<(u16, u64)> {
 }
 
 /// The users of a backup, with only the rules that decide who can log in.
-pub fn logins(path: &Path) -> io::Result<UserLines> {
+pub(crate) fn logins(path: &Path) -> io::Result<UserLines> {
     let (file, mut users) = (File::open(path)?, Vec::new());
     let is_of_login = |rule: &&&[u8]| matches!(**rule, b"on" | b"nopass" | [b'#', ..]);
     read_fields(BufReader::new(&file), |field, value| {
@@ -122,7 +122,7 @@ pub fn logins(path: &Path) -> io::Result<UserLines> {
 }
 
 /// Checks the checksum of the whole file, in constant memory, and returns its manifest.
-pub fn verify(file: &File) -> io::Result<Manifest> {
+pub(crate) fn verify(file: &File) -> io::Result<Manifest> {
     let mut reader = BufReader::with_capacity(READ_BYTES, file);
     reader.rewind()?;
     let (mut crc, mut stored) = (0, Vec::new());

@@ -14,7 +14,7 @@ const DATA_EXTENSIONS: [&str; 5] = ["rdb", "aof", "tar", "tgz", "zip"];
 const ENTRIES_MAX: usize = 1000;
 
 /// For a folder without RDB files: why it is not empty either, if it has data in another form.
-pub fn unreadable_data(folder: &Path) -> Option<String> {
+pub(crate) fn unreadable_data(folder: &Path) -> Option<String> {
     let (mut paths, mut next) = (entries(folder).take(ENTRIES_MAX).collect::<Vec<_>>(), 0);
     while let Some(path) = paths.get(next).cloned() {
         next += 1;
@@ -37,13 +37,13 @@ pub fn unreadable_data(folder: &Path) -> Option<String> {
 
 /// When a dump was saved, given the Unix time in it. Copying changes a file's time, but the time
 /// inside has only whole seconds.
-pub fn saved_at(created: Option<u32>, modified: SystemTime) -> SystemTime {
+pub(crate) fn saved_at(created: Option<u32>, modified: SystemTime) -> SystemTime {
     let at = |seconds| UNIX_EPOCH + Duration::from_millis(u64::from(seconds) * 1000 + 999);
     created.map_or(modified, |it| at(it).min(modified))
 }
 
 /// Why a dump may lack its server's latest writes.
-pub fn newer_append_only_file(dump: &Path, saved: SystemTime) -> Option<String> {
+pub(crate) fn newer_append_only_file(dump: &Path, saved: SystemTime) -> Option<String> {
     let path = dump.canonicalize().ok()?;
     let mut others = append_only_files(path.parent()?).into_iter().filter(|it| *it != path);
     let newer = others.find(|it| it.is_dir() || modified(it) > Some(saved))?;
@@ -55,7 +55,7 @@ pub fn newer_append_only_file(dump: &Path, saved: SystemTime) -> Option<String> 
     ))
 }
 
-pub fn modified(path: &Path) -> Option<SystemTime> {
+pub(crate) fn modified(path: &Path) -> Option<SystemTime> {
     path.metadata().ok()?.modified().ok()
 }
 

@@ -33,7 +33,7 @@ fn cache() -> MutexGuard<'static, BTreeMap<PathBuf, Cached>> {
 }
 
 /// Reads only the start of each file, so some that are corrupt count as intact.
-pub fn scan(path: &Path, slots: SlotSet) -> Inventory {
+pub(crate) fn scan(path: &Path, slots: SlotSet) -> Inventory {
     let (source, files, error) = match read(path) {
         Ok((source, files)) => (source, files, String::new()),
         Err(error) if error.kind() == ErrorKind::NotFound || error.raw_os_error().is_none() => {
@@ -52,7 +52,10 @@ pub fn scan(path: &Path, slots: SlotSet) -> Inventory {
 }
 
 /// Verifies the `needed` files, and those that are needed once others have proved corrupt.
-pub fn verified(mut inventory: Inventory, needed: impl Fn(&Inventory) -> Vec<&File>) -> Inventory {
+pub(crate) fn verified(
+    mut inventory: Inventory,
+    needed: impl Fn(&Inventory) -> Vec<&File>,
+) -> Inventory {
     loop {
         // Files without a manifest need not have a checksum.
         let files = needed(&inventory).into_iter().filter(|it| it.is_intact() && it.time_ms > 0);
@@ -74,7 +77,7 @@ pub fn verified(mut inventory: Inventory, needed: impl Fn(&Inventory) -> Vec<&Fi
     }
 }
 
-pub fn path_of(inventory: &Inventory, file: &File) -> PathBuf {
+pub(crate) fn path_of(inventory: &Inventory, file: &File) -> PathBuf {
     let path = Path::new(&inventory.path);
     if inventory.source == Source::File { path.into() } else { path.join(&file.name) }
 }
@@ -98,7 +101,7 @@ fn read(path: &Path) -> io::Result<(Source, Vec<File>)> {
 }
 
 /// Notes whether the file at `path` was saved before its date.
-pub fn check_date(file: File, path: &Path) -> File {
+pub(crate) fn check_date(file: File, path: &Path) -> File {
     let ms = |it: SystemTime| it.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
     let now = SystemTime::now();
     file.seen_at(ms(omissions::modified(path).unwrap_or(now)), ms(now))
@@ -106,7 +109,7 @@ pub fn check_date(file: File, path: &Path) -> File {
 
 /// Records for [`check_date`] that a file with a later date already existed at `time_ms`. Nothing
 /// else would show that once its date has passed.
-pub fn backdate(path: &Path, time_ms: u64) -> io::Result<()> {
+pub(crate) fn backdate(path: &Path, time_ms: u64) -> io::Result<()> {
     let time = (UNIX_EPOCH + Duration::from_millis(time_ms)).min(SystemTime::now());
     let time = time - Duration::from_millis(2 * SKEW_MS_MAX);
     fs::File::open(path)?.set_modified(time.min(path.metadata()?.modified()?))
@@ -149,7 +152,7 @@ fn inspect(path: &Path, file: File, verifies: bool) -> Option<File> {
 }
 
 /// Whether the folder says which files belong together.
-pub fn lists_its_files(folder: &Path) -> bool {
+pub(crate) fn lists_its_files(folder: &Path) -> bool {
     folder.join(REDIS_NODES).exists()
 }
 

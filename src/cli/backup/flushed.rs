@@ -14,21 +14,21 @@ use crate::numbers::Millis;
 /// What one node has kept of the databases that one log entry has flushed. That may be only the
 /// record.
 #[derive(Clone, Debug, Default)]
-pub struct KeptFlush {
-    pub address: String,
-    pub index: u64,
-    pub time_ms: Millis,
+pub(crate) struct KeptFlush {
+    pub(crate) address: String,
+    pub(crate) index: u64,
+    pub(crate) time_ms: Millis,
     /// The number of keys in each database.
-    pub keys: BTreeMap<u64, u64>,
+    pub(crate) keys: BTreeMap<u64, u64>,
     bytes: u64,
     /// The databases that had keys, including those that the node has freed.
     tables: u64,
-    pub kind: FlushKind,
-    pub has_data: bool,
+    pub(crate) kind: FlushKind,
+    pub(crate) has_data: bool,
 }
 
 impl KeptFlush {
-    pub fn all_in(address: &str, info: &Info) -> Vec<Self> {
+    pub(crate) fn all_in(address: &str, info: &Info) -> Vec<Self> {
         let mut all: BTreeMap<(u64, bool), Self> = BTreeMap::new();
         let tables = info.numbered("flushed_data").map(|line| (line, true));
         for (line, has_data) in tables.chain(info.numbered("health_flush").map(|it| (it, false))) {
@@ -49,16 +49,16 @@ impl KeptFlush {
     }
 
     /// Newest first. Among the copies of one flush, the most complete comes first.
-    pub fn sort(all: &mut [Self]) {
+    pub(crate) fn sort(all: &mut [Self]) {
         let rank = |it: &Self| (it.index, it.has_data, it.key_count());
         all.sort_by(|a, b| rank(b).cmp(&rank(a)));
     }
 
-    pub fn key_count(&self) -> u64 {
+    pub(crate) fn key_count(&self) -> u64 {
         self.keys.values().fold(0, |sum, keys| sum.saturating_add(*keys))
     }
 
-    pub fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         let numbers = Vec::from_iter(self.keys.keys().map(u64::to_string)).join(", ");
         match (self.kind, self.keys.len()) {
             (FlushKind::Restoring, _) => "the FLUSHALL of a restore".to_owned(),
@@ -69,7 +69,7 @@ impl KeptFlush {
     }
 
     /// A warning, if the node has freed some of the databases.
-    pub fn omission(&self) -> Option<String> {
+    pub(crate) fn omission(&self) -> Option<String> {
         let numbers = Vec::from_iter(self.keys.keys().map(|it| format!("db{it}"))).join(", ");
         (self.tables > self.keys.len() as u64).then(|| {
             let name = self.name();
@@ -79,7 +79,7 @@ impl KeptFlush {
 
     /// Writes an RDB file to `out`, and returns its size. With `includes_others`, it also has the
     /// current keys of the databases that were not flushed.
-    pub fn download(
+    pub(crate) fn download(
         &self,
         mut client: Client,
         includes_others: bool,
@@ -93,7 +93,7 @@ impl KeptFlush {
 }
 
 /// The INFO of each node that answers, unless it is in another cluster than the first.
-pub fn survey(
+pub(crate) fn survey(
     addresses: &[String],
     connect: &dyn Fn(&str) -> Option<Client>,
 ) -> Vec<(String, Info)> {

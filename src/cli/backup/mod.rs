@@ -8,7 +8,7 @@
 //! its new owner is saved again until every slot is in some file.
 
 pub(crate) mod flushed;
-pub mod options;
+pub(crate) mod options;
 mod schedule;
 pub(crate) mod snapshot;
 mod source;
@@ -50,7 +50,7 @@ pub(crate) enum Error {
 
 type Result<T = ()> = std::result::Result<T, Error>;
 
-pub fn run(command: &BackupCommand) -> ExitCode {
+pub(crate) fn run(command: &BackupCommand) -> ExitCode {
     let outcome = Signals::of_stop().and_then(|signals| match command.every {
         Some(interval) => schedule::run(command, interval, &signals),
         None => Ok(report(command, run_once(command, &signals))),

@@ -15,7 +15,7 @@ use crate::config::units::Unit;
 const SCHEDULED_KEEP: u32 = 7;
 
 #[derive(Clone, Debug)]
-pub struct BackupCommand {
+pub(crate) struct BackupCommand {
     pub(crate) folder: PathBuf,
     pub(crate) every: Option<Duration>,
     /// `None` deletes nothing.
@@ -44,7 +44,7 @@ impl BackupCommand {
     }
 }
 
-pub fn command() -> clap::Command {
+pub(crate) fn command() -> clap::Command {
     let command = clap::Command::new("backup")
         .about("Save a cluster's keys, users and settings to a folder, once or on a schedule")
         .after_help(
@@ -115,7 +115,7 @@ fn interval(text: &str) -> Result<Duration, &'static str> {
     seconds.map(Duration::from_secs).ok_or("expected a duration from 1s to 365d, such as 15m")
 }
 
-pub fn config(matches: &ArgMatches) -> Result<BackupCommand, Invalid> {
+pub(crate) fn config(matches: &ArgMatches) -> Result<BackupCommand, Invalid> {
     let every = matches.get_one::<Duration>("every").copied();
     let command = BackupCommand {
         folder: matches.get_one::<PathBuf>("folder").expect("invariant: it is required").clone(),

@@ -78,7 +78,11 @@ struct Node {
 }
 
 /// Returns false unless the folder is left with a current backup.
-pub fn run(command: &BackupCommand, interval: Duration, signals: &Signals) -> io::Result<bool> {
+pub(crate) fn run(
+    command: &BackupCommand,
+    interval: Duration,
+    signals: &Signals,
+) -> io::Result<bool> {
     let mut schedule = Schedule {
         command,
         signals,

@@ -19,10 +19,10 @@ use crate::raft::types::Payload;
 use crate::snapshot::{ReadProgress, Reader};
 
 /// The INFO field with the databases that were flushed after a node's snapshot.
-pub const FLUSHED: &str = "raft_kept_snapshot_flushed";
+pub(crate) const FLUSHED: &str = "raft_kept_snapshot_flushed";
 
 /// Writes an RDB file to `out`, and returns its size.
-pub fn download(mut client: Client, out: &mut impl Write, signals: &Signals) -> Result<u64> {
+pub(crate) fn download(mut client: Client, out: &mut impl Write, signals: &Signals) -> Result<u64> {
     let mut engine = load(&mut client, signals)?;
     let writer = FileWriter::new(&mut engine, FieldDeadlines::Redis, true);
     let mut writer = writer.with_member_deadlines(true);

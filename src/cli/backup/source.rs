@@ -34,14 +34,14 @@ const LAG_MAX: u64 = 1000;
 
 const BAR_TEMPLATE: &str = "[{bar:20}] {bytes} of about {total_bytes}, {bytes_per_sec}";
 
-pub struct Cluster {
-    pub id: ClusterId,
+pub(crate) struct Cluster {
+    pub(crate) id: ClusterId,
     /// Client addresses, best first. Invariant: not empty.
-    pub sources: Vec<String>,
+    pub(crate) sources: Vec<String>,
     /// With `--snapshot`: the copies of the newest flush, which are then the only sources.
-    pub flush: Vec<KeptFlush>,
+    pub(crate) flush: Vec<KeptFlush>,
     /// The size of the data in memory.
-    pub bytes: u64,
+    pub(crate) bytes: u64,
     /// Whether it has a leader.
     can_record: bool,
     mark: Mark,
@@ -49,28 +49,31 @@ pub struct Cluster {
 }
 
 /// The best informed node among some addresses.
-pub struct Entry {
+pub(crate) struct Entry {
     addresses: Vec<String>,
-    pub address: String,
+    pub(crate) address: String,
     info: Info,
     dial: Dial,
     timeout: Duration,
 }
 
 /// A shard, as an [`Entry`] knows it.
-pub struct ListedShard {
-    pub name: String,
-    pub slots: SlotSet,
+pub(crate) struct ListedShard {
+    pub(crate) name: String,
+    pub(crate) slots: SlotSet,
     nodes: Vec<String>,
 }
 
 impl Entry {
-    pub fn find(command: &BackupCommand) -> Result<Self> {
+    pub(crate) fn find(command: &BackupCommand) -> Result<Self> {
         Self::find_among(command, None)
     }
 
     /// `addresses` replace those of the command line.
-    pub fn find_among(command: &BackupCommand, addresses: Option<Vec<String>>) -> Result<Self> {
+    pub(crate) fn find_among(
+        command: &BackupCommand,
+        addresses: Option<Vec<String>>,
+    ) -> Result<Self> {
         let target = command.target().map_err(|it| Error::Rejected(it.to_string()))?;
         let target = if command.may_use_peers() { target.or_peers() } else { target };
         let addresses = addresses.unwrap_or_else(|| target.addresses.clone());
@@ -105,11 +108,11 @@ impl Entry {
         Ok(Self { address: address.clone(), info: info.clone(), addresses, dial, timeout })
     }
 
-    pub fn id(&self) -> ClusterId {
+    pub(crate) fn id(&self) -> ClusterId {
         id_of(&self.info).expect("invariant: an entry is in a cluster")
     }
 
-    pub fn is_of_same_cluster(&self, other: &Self) -> bool {
+    pub(crate) fn is_of_same_cluster(&self, other: &Self) -> bool {
         self.includes(&other.info)
     }
 
@@ -121,7 +124,7 @@ impl Entry {
     }
 
     /// The addresses of all members, and optionally of the other shards' nodes.
-    pub fn nodes(&self, spans_shards: bool) -> Vec<String> {
+    pub(crate) fn nodes(&self, spans_shards: bool) -> Vec<String> {
         let shards = self.shards().into_iter();
         let others = shards.filter(|it| spans_shards && it.name != self.info.text("shard_name"));
         let own = member_addresses(&self.info).chain([self.address.clone()]);
@@ -129,13 +132,13 @@ impl Entry {
     }
 
     /// Connects to one of those nodes, and returns its INFO too.
-    pub fn visit(&self, address: &str) -> Result<(Client, Info)> {
+    pub(crate) fn visit(&self, address: &str) -> Result<(Client, Info)> {
         let (client, info) = open(&self.dial, address, SECTIONS)?;
         if self.includes(&info) { Ok((client, info)) } else { Err(has_left()) }
     }
 
     /// The source for a copy of one node's own data.
-    pub fn node(&self, address: &str, mark: Mark) -> Result<Cluster> {
+    pub(crate) fn node(&self, address: &str, mark: Mark) -> Result<Cluster> {
         let (_, info) = self.visit(address)?;
         let has_joined =
             ["raft_is_voting", "raft_is_observer"].iter().any(|it| info.text(it) == "yes");
@@ -154,7 +157,7 @@ impl Entry {
     }
 
     /// Empty if the cluster is not sharded.
-    pub fn shards(&self) -> Vec<ListedShard> {
+    pub(crate) fn shards(&self) -> Vec<ListedShard> {
         let listed = |line| ListedShard {
             name: part(line, "name").to_owned(),
             slots: part(line, "ranges").replace(' ', ",").parse().unwrap_or_default(),
@@ -164,12 +167,12 @@ impl Entry {
     }
 
     /// Whether no shard owns any of these slots. Only a shard that has joined can tell.
-    pub fn is_complete_without(&self, missing: &SlotSet) -> bool {
+    pub(crate) fn is_complete_without(&self, missing: &SlotSet) -> bool {
         let has_map = self.info.text("shard_phase") != "joining";
         missing.is_empty() || has_map && self.shards().iter().all(|it| !it.slots.overlaps(missing))
     }
 
-    pub fn of_shard(&self, shard: &ListedShard) -> Result<Self> {
+    pub(crate) fn of_shard(&self, shard: &ListedShard) -> Result<Self> {
         let is_own = shard.name == self.info.text("shard_name");
         let addresses = if is_own { vec![self.address.clone()] } else { shard.nodes.clone() };
         let found = Self::among(addresses, (Arc::clone(&self.dial), self.timeout), false)?;
@@ -179,7 +182,7 @@ impl Entry {
         }
     }
 
-    pub fn cluster(self, command: &BackupCommand) -> Result<Cluster> {
+    pub(crate) fn cluster(self, command: &BackupCommand) -> Result<Cluster> {
         let id = self.id();
         let Self { addresses, address, info, dial, timeout } = self;
         let (shard, has_flush) =
@@ -250,7 +253,7 @@ fn is_sibling(info: &Info, other: &Info) -> bool {
 }
 
 impl Cluster {
-    pub fn connect(&self, address: &str) -> Result<Client> {
+    pub(crate) fn connect(&self, address: &str) -> Result<Client> {
         let (client, info) = open(&self.dial, address, &["raft", "health"])?;
         // Otherwise the data of a new cluster could be filed under the id of the old one.
         if id_of(&info) != Some(self.id) {
@@ -263,7 +266,7 @@ impl Cluster {
     }
 
     /// Sends a REPLCONF option that updates INFO. A backup is valid without it.
-    pub fn record(&self, option: &str, value: &str) {
+    pub(crate) fn record(&self, option: &str, value: &str) {
         let mut outcome = Ok(());
         for address in self.sources.iter().filter(|_| self.can_record) {
             let send = |mut client| call(&mut client, &["REPLCONF", option, value]).map(drop);
@@ -278,7 +281,7 @@ impl Cluster {
     }
 
     /// Writes an RDB file to `out`, and returns its size.
-    pub fn download(
+    pub(crate) fn download(
         &self,
         address: &str,
         out: &mut impl Write,
@@ -293,7 +296,7 @@ impl Cluster {
 }
 
 /// Sends SYNC, writes the RDB file to `out`, and returns its size.
-pub fn receive(
+pub(crate) fn receive(
     mut client: Client,
     out: &mut impl Write,
     expected_bytes: u64,
@@ -323,7 +326,7 @@ pub fn receive(
     Ok(written)
 }
 
-pub fn progress_bar(bytes: u64) -> ProgressBar {
+pub(crate) fn progress_bar(bytes: u64) -> ProgressBar {
     let style = ProgressStyle::with_template(BAR_TEMPLATE).expect("invariant: it is valid");
     let bar = ProgressBar::new(bytes).with_style(style.progress_chars("=> "));
     bar.with_finish(ProgressFinish::AndClear)
@@ -380,18 +383,18 @@ fn has_left() -> Error {
     Error::Node("it has left the cluster".to_owned())
 }
 
-pub fn id_of(info: &Info) -> Option<ClusterId> {
+pub(crate) fn id_of(info: &Info) -> Option<ClusterId> {
     ClusterId::from_str_radix(info.get("raft_dbid")?, 16).ok()
 }
 
-pub fn call(client: &mut Client, arguments: &[&str]) -> Result<Reply> {
+pub(crate) fn call(client: &mut Client, arguments: &[&str]) -> Result<Reply> {
     match client.call(arguments).map_err(lost)? {
         Reply::Error(text) => Err(Error::Node(text)),
         reply => Ok(reply),
     }
 }
 
-pub fn check(signals: &Signals) -> Result {
+pub(crate) fn check(signals: &Signals) -> Result {
     if signals.stop_requested() { Err(Error::Failed("interrupted".to_owned())) } else { Ok(()) }
 }
 

@@ -16,24 +16,24 @@ use crate::shard::SlotSet;
 
 const PARTIAL_PREFIX: &str = ".mayfly-partial-";
 
-pub fn create_folder(folder: &Path) -> io::Result<()> {
+pub(crate) fn create_folder(folder: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(folder)
 }
 
-pub fn last_size(folder: &Path, cluster: ClusterId) -> Option<u64> {
+pub(crate) fn last_size(folder: &Path, cluster: ClusterId) -> Option<u64> {
     let last = list(folder).ok()?.into_iter().find(|it| it.cluster == cluster)?;
     Some(last.path.metadata().ok()?.len())
 }
 
 /// A download in progress. Its file is locked, and is deleted unless it is committed.
-pub struct Partial<'a> {
-    pub file: File,
+pub(crate) struct Partial<'a> {
+    pub(crate) file: File,
     path: PathBuf,
     folder: &'a Path,
 }
 
 impl<'a> Partial<'a> {
-    pub fn create(folder: &'a Path) -> io::Result<Self> {
+    pub(crate) fn create(folder: &'a Path) -> io::Result<Self> {
         remove_abandoned(folder)?;
         let path = folder.join(format!("{PARTIAL_PREFIX}{:032x}", random_id()));
         let file =
@@ -44,13 +44,13 @@ impl<'a> Partial<'a> {
     }
 
     /// Syncs the file, and reads it back.
-    pub fn verify(&self) -> Result<Manifest> {
+    pub(crate) fn verify(&self) -> Result<Manifest> {
         self.file.sync_all()?;
         verify(&self.file).map_err(|error| Error::Node(error.to_string()))
     }
 
     /// Durably gives the verified file its name.
-    pub fn commit(self, cluster: ClusterId, manifest: &Manifest) -> Result<Backup> {
+    pub(crate) fn commit(self, cluster: ClusterId, manifest: &Manifest) -> Result<Backup> {
         let backup = Backup::new(self.folder, cluster, manifest)
             .ok_or_else(|| Error::Node("the file has an invalid time or shard".to_owned()))?;
         check_succession(self.folder, &backup, manifest)?;
@@ -120,7 +120,12 @@ fn check_succession(folder: &Path, new: &Backup, manifest: &Manifest) -> Result 
 }
 
 /// Deletes the [expired](rotation::expired) backups, once those that must stay have proved intact.
-pub fn rotate(folder: &Path, new: &Backup, keep: u32, every: Option<Duration>) -> io::Result<()> {
+pub(crate) fn rotate(
+    folder: &Path,
+    new: &Backup,
+    keep: u32,
+    every: Option<Duration>,
+) -> io::Result<()> {
     let interval_ms = every.map(|it| it.as_secs() * 1000);
     let inventory = scan(folder, SlotSet::all());
     if rotation::expired(&inventory, keep, interval_ms).is_empty() {

@@ -16,7 +16,7 @@ use crate::node::shared::random_id;
 use crate::node::shared::status::backups::phase;
 use crate::sys;
 
-pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The pause after a node has rejected the poll.
 const REJECTED_PAUSE: Duration = Duration::from_secs(5);
@@ -24,8 +24,8 @@ const REJECTED_PAUSE: Duration = Duration::from_secs(5);
 /// Further nodes are not watched.
 const NODES_MAX: usize = 2048;
 
-pub struct Watch {
-    pub id: String,
+pub(crate) struct Watch {
+    pub(crate) id: String,
     known: Arc<Mutex<Known>>,
 }
 
@@ -68,12 +68,12 @@ impl Known {
 }
 
 impl Watch {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { id: (random_id() as u64 >> 1).to_string(), known: Arc::default() }
     }
 
     /// Watches the nodes that `entry` knows, and briefly waits for their first replies.
-    pub fn follow(&self, entry: Entry, spans_shards: bool) {
+    pub(crate) fn follow(&self, entry: Entry, spans_shards: bool) {
         let (mut known, addresses) = (lock(&self.known), entry.nodes(spans_shards));
         known.entry = Some(Arc::new(entry));
         known.listed.clear();
@@ -85,33 +85,33 @@ impl Watch {
         }
     }
 
-    pub fn entry(&self) -> Option<Arc<Entry>> {
+    pub(crate) fn entry(&self) -> Option<Arc<Entry>> {
         lock(&self.known).entry.clone()
     }
 
-    pub fn failure(&self) -> String {
+    pub(crate) fn failure(&self) -> String {
         lock(&self.known).failure()
     }
 
-    pub fn is_locked_out(&self) -> bool {
+    pub(crate) fn is_locked_out(&self) -> bool {
         lock(&self.known).lockout.is_some()
     }
 
-    pub fn set_lockout(&self, lockout: Option<String>) {
+    pub(crate) fn set_lockout(&self, lockout: Option<String>) {
         lock(&self.known).lockout = lockout;
     }
 
-    pub fn set_failure(&self, failure: String) {
+    pub(crate) fn set_failure(&self, failure: String) {
         lock(&self.known).failure = failure;
     }
 
-    pub fn nodes_in(&self, phases: &[&str]) -> Vec<String> {
+    pub(crate) fn nodes_in(&self, phases: &[&str]) -> Vec<String> {
         let known = lock(&self.known);
         let is_wanted = |it: &Option<String>| it.as_deref().is_some_and(|it| phases.contains(&it));
         known.phases.iter().filter(|it| is_wanted(it.1)).map(|it| it.0.clone()).collect()
     }
 
-    pub fn are_all_up(&self) -> bool {
+    pub(crate) fn are_all_up(&self) -> bool {
         let phases = &lock(&self.known).phases;
         !phases.is_empty() && phases.values().all(|it| it.as_deref() == Some(phase::UP))
     }
@@ -163,7 +163,7 @@ fn connect(entry: &Entry, address: &str) -> Option<(Client, Pinned)> {
 }
 
 /// Returns the node's phase.
-pub fn poll(client: &mut Client, id: &str, failure: &str) -> Result<String> {
+pub(crate) fn poll(client: &mut Client, id: &str, failure: &str) -> Result<String> {
     Ok(match call(client, &["REPLCONF", "backup-watch", id, failure])? {
         Reply::Simple(phase) => phase,
         _ => String::new(),

@@ -17,7 +17,7 @@ enum Access {
 
 /// Fails if a shard's leader cannot connect to all `addresses`. Other members get a warning, since
 /// they need the source only after a failover.
-pub fn check(
+pub(crate) fn check(
     target: &mut Cluster<'_>,
     shard: usize,
     addresses: &[&str],

@@ -8,7 +8,7 @@ use super::files::{Metadata, RdbFile};
 use crate::backup::folder::omissions::{modified, newer_append_only_file, saved_at};
 use crate::node::overview::age;
 
-pub struct Age {
+pub(crate) struct Age {
     path: PathBuf,
     saved: SystemTime,
     modified: SystemTime,
@@ -18,7 +18,7 @@ pub struct Age {
 
 impl Age {
     /// `None` unless the file is on disk.
-    pub fn of(file: &RdbFile, metadata: &Metadata) -> Option<Self> {
+    pub(crate) fn of(file: &RdbFile, metadata: &Metadata) -> Option<Self> {
         let (path, modified) = file.on_disk()?;
         let saved = match &metadata.manifest {
             Some(manifest) => UNIX_EPOCH.checked_add(Duration::from_millis(manifest.time_ms)),
@@ -28,14 +28,14 @@ impl Age {
         Some(Self { path: path.to_owned(), saved: saved.unwrap_or(modified), modified, is_dump })
     }
 
-    pub fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let ms = self.saved.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
         let seconds = self.saved.elapsed().unwrap_or_default().as_secs();
         format!("saved {} ago, at {}", age(seconds), time(stamp(ms)))
     }
 
     /// Why the file may lack its server's latest writes.
-    pub fn why_outdated(&self) -> Option<String> {
+    pub(crate) fn why_outdated(&self) -> Option<String> {
         let name = self.is_dump.then(|| self.path.display())?;
         if modified(&self.path).is_some_and(|it| it != self.modified) {
             return Some(format!(

@@ -6,20 +6,20 @@ use super::files::RdbFile;
 use crate::backup::cold_start::mistakes::{Mistakes, Undo};
 use crate::backup::cold_start::{Choice, File, Inventory, Load, Obstacle, Plan, Source, State};
 use crate::backup::folder;
-pub use crate::backup::stamp::{stamp, time};
+pub(crate) use crate::backup::stamp::{stamp, time};
 use crate::cli::job::console::Console;
 use crate::cli::job::{Error, Result};
 use crate::engine::export::rdb::backup::Manifest;
 use crate::numbers::ClusterId;
 use crate::shard::SlotSet;
 
-pub struct Found {
-    pub path: PathBuf,
+pub(crate) struct Found {
+    pub(crate) path: PathBuf,
     /// The digits of its UTC time, down to the millisecond. `None` unless it is a backup.
-    pub stamp: Option<u64>,
+    pub(crate) stamp: Option<u64>,
     /// 0 if it is not known.
     cluster: ClusterId,
-    pub manifest: Result<Option<Manifest>>,
+    pub(crate) manifest: Result<Option<Manifest>>,
 }
 
 impl Found {
@@ -29,7 +29,7 @@ impl Found {
         Self { path, stamp: named_stamp.or(own_stamp), cluster: 0, manifest }
     }
 
-    pub fn manifest(&self) -> Option<&Manifest> {
+    pub(crate) fn manifest(&self) -> Option<&Manifest> {
         self.manifest.as_ref().ok()?.as_ref()
     }
 
@@ -47,7 +47,7 @@ impl Found {
 }
 
 /// The files that some paths stand for, newest first.
-pub fn find(paths: &[PathBuf]) -> Result<Vec<Found>> {
+pub(crate) fn find(paths: &[PathBuf]) -> Result<Vec<Found>> {
     let mut all = Vec::new();
     for path in paths {
         let found = match path.is_dir() {
@@ -82,7 +82,7 @@ fn in_folder(folder: &Path) -> std::io::Result<Vec<Found>> {
 
 /// Takes each slot from the newest backup up to `until`. Other RDB files are all taken.
 /// `database` is the only one that will be read, if any.
-pub fn choose(
+pub(crate) fn choose(
     console: &Console<'_>,
     paths: &[PathBuf],
     until: Option<u64>,

@@ -14,7 +14,7 @@ use crate::node::redis::import::sample::{Sampled, scan};
 const IMPOSSIBLE_DATABASE: u64 = i32::MAX as u64;
 
 /// Fills in [`Primary::unlisted`].
-pub fn complete(console: &Console<'_>, source: &mut Source, all: &mut [Primary]) -> Result {
+pub(crate) fn complete(console: &Console<'_>, source: &mut Source, all: &mut [Primary]) -> Result {
     for primary in all {
         primary.unlisted = unlisted(&mut source.server(console, primary), primary)?;
     }

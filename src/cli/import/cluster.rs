@@ -19,15 +19,15 @@ const INFO: &[&[u8]] =
 /// Outside a script, TIME is that of the node's machine.
 const CLUSTER_TIME: &[&[u8]] = &[b"EVAL_RO", b"return redis.call('TIME')", b"0"];
 
-pub struct Cluster<'a> {
-    pub console: &'a Console<'a>,
-    pub links: &'a mut Links<'a>,
+pub(crate) struct Cluster<'a> {
+    pub(crate) console: &'a Console<'a>,
+    pub(crate) links: &'a mut Links<'a>,
     /// The shards that have slots. Other fields and methods refer to them by position.
     shards: Vec<(String, SlotSet)>,
     unsharded: Option<Unsharded>,
-    pub layout: Layout,
+    pub(crate) layout: Layout,
     /// The lowest among the shards.
-    pub level: Level,
+    pub(crate) level: Level,
 }
 
 struct Unsharded {
@@ -37,7 +37,7 @@ struct Unsharded {
 }
 
 impl<'a> Cluster<'a> {
-    pub fn find(console: &'a Console<'a>, links: &'a mut Links<'a>) -> Result<Self> {
+    pub(crate) fn find(console: &'a Console<'a>, links: &'a mut Links<'a>) -> Result<Self> {
         let (node, (info, shards)) = console.persist(|| {
             links.first(links.seeds(), |node| {
                 let info = node.info()?;
@@ -68,7 +68,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// Waits until no slot is moving.
-    pub fn read_slots(&mut self) -> Result {
+    pub(crate) fn read_slots(&mut self) -> Result {
         if self.is_sharded() {
             let (picture, layout) = survey(self.console, self.links, |_| Ok(Vec::new()))?;
             self.layout = picture.databases();
@@ -77,16 +77,16 @@ impl<'a> Cluster<'a> {
         Ok(())
     }
 
-    pub fn is_sharded(&self) -> bool {
+    pub(crate) fn is_sharded(&self) -> bool {
         self.unsharded.is_none()
     }
 
-    pub fn shards(&self) -> &[(String, SlotSet)] {
+    pub(crate) fn shards(&self) -> &[(String, SlotSet)] {
         &self.shards
     }
 
     /// How messages refer to a shard.
-    pub fn label(&self, shard: usize) -> String {
+    pub(crate) fn label(&self, shard: usize) -> String {
         match self.is_sharded() {
             true => format!("shard '{}'", self.shards[shard].0),
             false => "the cluster".to_owned(),
@@ -94,12 +94,12 @@ impl<'a> Cluster<'a> {
     }
 
     /// Asks a shard for its time. Its clock can step, so the result must be used at once.
-    pub fn now_ms(&mut self, shard: usize) -> Result<Millis> {
+    pub(crate) fn now_ms(&mut self, shard: usize) -> Result<Millis> {
         self.console.persist(|| self.at(shard, read_clock))
     }
 
     /// Which of these deadlines have passed on the shards of their keys.
-    pub fn have_passed<'k>(
+    pub(crate) fn have_passed<'k>(
         &mut self,
         database: u64,
         deadlines: impl IntoIterator<Item = (&'k [u8], Option<Millis>)>,
@@ -117,7 +117,11 @@ impl<'a> Cluster<'a> {
     }
 
     /// Runs `work` once, on a node of a shard.
-    pub fn at<T>(&mut self, shard: usize, work: impl FnOnce(&mut Node) -> Result<T>) -> Result<T> {
+    pub(crate) fn at<T>(
+        &mut self,
+        shard: usize,
+        work: impl FnOnce(&mut Node) -> Result<T>,
+    ) -> Result<T> {
         let Some(Unsharded { id, addresses, node: kept }) = &mut self.unsharded else {
             return self.links.at(&self.shards[shard].0, work);
         };
@@ -138,20 +142,20 @@ impl<'a> Cluster<'a> {
     }
 
     /// Sends a command without keys, again if its outcome is unknown.
-    pub fn call(&mut self, shard: usize, arguments: &[&[u8]]) -> Result<Reply> {
+    pub(crate) fn call(&mut self, shard: usize, arguments: &[&[u8]]) -> Result<Reply> {
         self.console.persist(|| self.at(shard, |node| node.call(arguments)))
     }
 
-    pub fn call_all(&mut self, arguments: &[&[u8]]) -> Result {
+    pub(crate) fn call_all(&mut self, arguments: &[&[u8]]) -> Result {
         (0..self.shards.len()).try_for_each(|shard| self.call(shard, arguments).map(drop))
     }
 
     /// The INFO of each shard, as of all writes so far.
-    pub fn infos(&mut self) -> Result<Vec<Info>> {
+    pub(crate) fn infos(&mut self) -> Result<Vec<Info>> {
         self.console.persist(|| (0..self.shards.len()).map(|shard| self.info(shard)).collect())
     }
 
-    pub fn evicted_keys(&mut self) -> Result<u64> {
+    pub(crate) fn evicted_keys(&mut self) -> Result<u64> {
         Ok(self.infos()?.iter().filter_map(|it| it.number("evicted_keys")).sum())
     }
 
@@ -170,7 +174,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// The addresses of a shard's nodes, starting with the one that is in use.
-    pub fn nodes(&mut self, shard: usize) -> Result<Vec<String>> {
+    pub(crate) fn nodes(&mut self, shard: usize) -> Result<Vec<String>> {
         let read = |node: &mut Node| Ok((node.address.clone(), node.info()?));
         let (own, info) = self.console.persist(|| self.at(shard, read))?;
         Ok([own].into_iter().chain(members(&info)).collect())
@@ -181,7 +185,7 @@ impl<'a> Cluster<'a> {
         parse(items(&self.call(0, &[b"CONFIG", b"GET", name.as_bytes()]).ok()?).get(1)?)
     }
 
-    pub fn databases(&mut self) -> u64 {
+    pub(crate) fn databases(&mut self) -> u64 {
         match self.is_sharded() && !self.layout.is_plain() {
             true => 1,
             false => self.setting("databases").unwrap_or(DATABASES_MAX as u64),
@@ -189,18 +193,18 @@ impl<'a> Cluster<'a> {
     }
 
     /// Whether the cluster changes the TTLs of the keys that clients write.
-    pub fn limits_ttls(&mut self) -> bool {
+    pub(crate) fn limits_ttls(&mut self) -> bool {
         ["default-ttl", "max-ttl"].iter().any(|name| self.setting(name) > Some(0))
     }
 
     /// Fails if a shard has keys, which an import would replace.
-    pub fn check_empty(&mut self) -> Result {
+    pub(crate) fn check_empty(&mut self) -> Result {
         let infos = self.infos()?;
         infos.iter().enumerate().try_for_each(|(shard, info)| check_empty(&self.label(shard), info))
     }
 
     /// Like [`Store::run`], for requests that must not run twice.
-    pub fn run_once(&mut self, database: u64, requests: &[Request]) -> Result<Vec<Reply>> {
+    pub(crate) fn run_once(&mut self, database: u64, requests: &[Request]) -> Result<Vec<Reply>> {
         let mut replies = vec![Reply::Nil; requests.len()];
         let slots =
             Vec::from_iter(requests.iter().map(|it| self.layout.imported_slot(database, it.key())));
@@ -262,7 +266,7 @@ fn members(info: &Info) -> impl Iterator<Item = String> {
     info.numbered("raft_node").map(address_of)
 }
 
-pub fn check_empty(label: &str, shard: &Info) -> Result {
+pub(crate) fn check_empty(label: &str, shard: &Info) -> Result {
     match total(&key_counts([shard])) {
         0 => Ok(()),
         keys => Err(Error::Failed(format!(
@@ -274,11 +278,11 @@ pub fn check_empty(label: &str, shard: &Info) -> Result {
 }
 
 /// The address that a shard imports from.
-pub fn followed(shard: &Info) -> String {
+pub(crate) fn followed(shard: &Info) -> String {
     address::join(shard.text("master_host"), shard.text("master_port"))
 }
 
-pub fn importing(label: &str, shard: &Info) -> Error {
+pub(crate) fn importing(label: &str, shard: &Info) -> Error {
     let source = followed(shard);
     Error::Failed(format!("{label} is importing from {source}; send it REPLICAOF NO ONE first"))
 }

@@ -19,11 +19,11 @@ use crate::cli::job::{Error, Result, count};
 use crate::client::Reply;
 
 /// How a key differs if the cluster does not have it.
-pub const MISSING: &str = "is missing";
+pub(crate) const MISSING: &str = "is missing";
 
 /// A sample has about this many keys of each database and primary, and this many pages of each key.
 /// Writers wait for it during a cut-over.
-pub const SAMPLE_KEYS: usize = 1000;
+pub(crate) const SAMPLE_KEYS: usize = 1000;
 const SAMPLE_PAGES: usize = 8;
 
 const PAGE_ELEMENTS: usize = 128;
@@ -38,8 +38,8 @@ const TTL_TOLERANCE_MS: u64 = 10_000;
 /// How often a key must differ. A field may expire between the reads of the two sides.
 const ATTEMPTS: usize = 3;
 
-pub struct Comparison {
-    pub depth: Compare,
+pub(crate) struct Comparison {
+    pub(crate) depth: Compare,
     way: Way,
     /// False if the cluster's settings change the TTLs.
     has_same_ttls: bool,
@@ -51,7 +51,7 @@ pub struct Comparison {
 }
 
 impl Comparison {
-    pub fn new(target: &mut Cluster<'_>, depth: Compare, way: Way) -> Result<Self> {
+    pub(crate) fn new(target: &mut Cluster<'_>, depth: Compare, way: Way) -> Result<Self> {
         let has_same_ttls = way == Way::Follow || !target.limits_ttls();
         Ok(Self {
             depth,
@@ -64,12 +64,12 @@ impl Comparison {
     }
 
     /// Compares whole values, but no TTLs.
-    pub fn of_values() -> Self {
+    pub(crate) fn of_values() -> Self {
         let (depth, way) = (Compare::All, Way::Merge);
         Self { depth, way, has_same_ttls: false, evicted: 0, compared: 0, too_large: 0 }
     }
 
-    pub fn retry_advice(&self) -> &'static str {
+    pub(crate) fn retry_advice(&self) -> &'static str {
         if self.way == Way::Follow {
             "run the command again"
         } else {
@@ -78,7 +78,7 @@ impl Comparison {
     }
 
     /// `before` is a state of the source after its last write, which the cluster has reached.
-    pub fn with_server(
+    pub(crate) fn with_server(
         &mut self,
         target: &mut Cluster<'_>,
         source: &mut Source,
@@ -110,7 +110,7 @@ impl Comparison {
 
     /// Keys keep expiring, so a count must lie between the source's counts before and after it was
     /// read. A cluster that does not follow the source also expires keys by itself.
-    pub fn counts(
+    pub(crate) fn counts(
         &self,
         target: &mut Cluster<'_>,
         found: &KeyCounts,
@@ -135,7 +135,7 @@ impl Comparison {
         Ok(())
     }
 
-    pub fn values(
+    pub(crate) fn values(
         &mut self,
         source: &mut dyn Store,
         target: &mut Cluster<'_>,
@@ -148,7 +148,7 @@ impl Comparison {
     }
 
     /// Visits the keys that differ, and how.
-    pub fn find(
+    pub(crate) fn find(
         &mut self,
         source: &mut dyn Store,
         target: &mut Cluster<'_>,
@@ -172,13 +172,13 @@ impl Comparison {
         Ok(())
     }
 
-    pub fn report(&self, target: &Cluster<'_>) {
+    pub(crate) fn report(&self, target: &Cluster<'_>) {
         let values = count(self.compared, "value");
         target.console.say(format!("Compared the key counts and {values}: no difference."));
         self.report_skipped(target);
     }
 
-    pub fn report_skipped(&self, target: &Cluster<'_>) {
+    pub(crate) fn report_skipped(&self, target: &Cluster<'_>) {
         if self.too_large > 0 {
             let values = count(self.too_large, "value");
             target.console.say(format!("Warning: not enough memory to compare {values}."));

@@ -18,7 +18,7 @@ const SETTINGS: [&str; 2] = ["min-replicas-to-write", "min-replicas-max-lag"];
 /// not end by itself, and so lets no write through later.
 const FENCE: [u64; 2] = [1_000_000, 10];
 
-pub const FENCED: &str =
+pub(crate) const FENCED: &str =
     "The source refuses writes until it restarts, or you reset min-replicas-to-write on its nodes.";
 
 const IF_RETIRED: &str = "if it is retired, send RAFT.IMPORT FORGET to each shard of the cluster";
@@ -26,14 +26,14 @@ const IF_RETIRED: &str = "if it is retired, send RAFT.IMPORT FORGET to each shar
 const IN_USE: &str = "the cluster has keys and accepts writes, so the source stays fenced. If your \
     clients use the cluster, send RAFT.IMPORT FORGET to each shard; otherwise add --flush";
 
-pub struct Fence {
+pub(crate) struct Fence {
     /// The earlier values of [`SETTINGS`], by address.
     nodes: BTreeMap<String, [u64; 2]>,
 }
 
 impl Fence {
     /// What earlier runs have left.
-    pub fn recorded(target: &mut Cluster<'_>) -> Result<Self> {
+    pub(crate) fn recorded(target: &mut Cluster<'_>) -> Result<Self> {
         let node = |line: &str| {
             let [replicas, lag] = SETTINGS.map(|it| part(line, &it.replace('-', "_")).parse().ok());
             Some((part(line, "address").to_owned(), [replicas?, lag?]))
@@ -44,7 +44,7 @@ impl Fence {
     }
 
     /// Fails if the fence is on another source, to which this run's login must not be sent.
-    pub fn check_source(&self, has_node: impl Fn(&String) -> bool) -> Result {
+    pub(crate) fn check_source(&self, has_node: impl Fn(&String) -> bool) -> Result {
         match self.nodes.keys().next().filter(|_| !self.nodes.keys().any(has_node)) {
             None => Ok(()),
             Some(address) => Err(Error::Failed(format!(
@@ -55,7 +55,7 @@ impl Fence {
     }
 
     /// Takes over an earlier run's fence for a cut-over, or else lifts it.
-    pub fn resume(
+    pub(crate) fn resume(
         &mut self,
         target: &mut Cluster<'_>,
         source: &mut Source,
@@ -87,7 +87,7 @@ impl Fence {
     }
 
     /// Fences the source if the task says so, and reads the primaries after that.
-    pub fn final_state(
+    pub(crate) fn final_state(
         &mut self,
         target: &mut Cluster<'_>,
         source: &mut Source,
@@ -126,12 +126,12 @@ impl Fence {
 
     /// From now on, a failure leaves the source fenced, because the cluster may accept writes.
     /// Returns whether any node is on record.
-    pub fn keep(&mut self) -> bool {
+    pub(crate) fn keep(&mut self) -> bool {
         !std::mem::take(&mut self.nodes).is_empty()
     }
 
     /// Restores the settings. A node that does not answer stays on record.
-    pub fn lift(&mut self, target: &mut Cluster<'_>, source: &mut Source) -> Result {
+    pub(crate) fn lift(&mut self, target: &mut Cluster<'_>, source: &mut Source) -> Result {
         let (console, mut lifted, mut stuck) = (target.console, Vec::new(), None);
         for (address, old @ [replicas, lag]) in std::mem::take(&mut self.nodes) {
             // The first attempt may find that the connection has been closed.
@@ -159,13 +159,13 @@ impl Fence {
 }
 
 /// Removes one node from the cluster's record, or all.
-pub fn forget(target: &mut Cluster<'_>, address: Option<&str>) -> Result {
+pub(crate) fn forget(target: &mut Cluster<'_>, address: Option<&str>) -> Result {
     let arguments = ["RAFT.IMPORT", "FORGET"].into_iter().chain(address);
     target.call_all(&Vec::from_iter(arguments.map(str::as_bytes)))
 }
 
 /// Fails unless the source can be fenced. It sets a setting to the value that it has.
-pub fn check_access(source: &mut Source, primaries: &[Primary]) -> Result {
+pub(crate) fn check_access(source: &mut Source, primaries: &[Primary]) -> Result {
     let check = |Primary { group, .. }: &Primary| {
         let [_, lag] = read(source, &group.primary)?;
         set(source, &group.primary, 1, lag)
@@ -179,7 +179,7 @@ pub fn check_access(source: &mut Source, primaries: &[Primary]) -> Result {
     })
 }
 
-pub fn is_fenced(source: &mut Source, address: &str) -> Result<bool> {
+pub(crate) fn is_fenced(source: &mut Source, address: &str) -> Result<bool> {
     Ok(read(source, address)? == FENCE)
 }
 

@@ -17,14 +17,14 @@ use crate::shard::{ByteSet, Layout, SlotSet};
 const READ_BYTES: usize = 256 << 10;
 
 /// Takes a part, and whether it is the last one of its key.
-pub type Visit<'a> = &'a mut dyn FnMut(Part, bool) -> Result;
+pub(crate) type Visit<'a> = &'a mut dyn FnMut(Part, bool) -> Result;
 
-pub struct RdbFile {
+pub(crate) struct RdbFile {
     /// How messages refer to it.
-    pub name: String,
+    pub(crate) name: String,
     content: Content,
     /// The keys of other slots are skipped.
-    pub slots: SlotSet,
+    pub(crate) slots: SlotSet,
 }
 
 enum Content {
@@ -35,19 +35,19 @@ enum Content {
 
 /// What a file has besides keys.
 #[derive(Default)]
-pub struct Metadata {
-    pub manifest: Option<Manifest>,
+pub(crate) struct Metadata {
+    pub(crate) manifest: Option<Manifest>,
     /// The slots that it covers, if it says so.
-    pub slots: Option<SlotSet>,
-    pub libraries: Vec<Vec<u8>>,
+    pub(crate) slots: Option<SlotSet>,
+    pub(crate) libraries: Vec<Vec<u8>>,
     /// It is the start of an append-only file, whose later commands are not read.
-    pub is_aof: bool,
+    pub(crate) is_aof: bool,
     /// When it was saved, in Unix seconds.
-    pub created: Option<u32>,
+    pub(crate) created: Option<u32>,
 }
 
 impl RdbFile {
-    pub fn open(path: PathBuf) -> Result<Self> {
+    pub(crate) fn open(path: PathBuf) -> Result<Self> {
         let name = path.display().to_string();
         let file = path.metadata().and_then(|it| match it.is_file() {
             true => File::open(&path),
@@ -57,16 +57,16 @@ impl RdbFile {
         Ok(Self { name, content: Content::File(file, path), slots: SlotSet::all() })
     }
 
-    pub fn in_memory(name: String, bytes: Vec<u8>) -> Self {
+    pub(crate) fn in_memory(name: String, bytes: Vec<u8>) -> Self {
         Self { name, content: Content::Memory(bytes), slots: SlotSet::all() }
     }
 
-    pub fn only(self, slots: SlotSet) -> Self {
+    pub(crate) fn only(self, slots: SlotSet) -> Self {
         Self { slots, ..self }
     }
 
     /// Its path, and when it was last modified.
-    pub fn on_disk(&self) -> Option<(&Path, SystemTime)> {
+    pub(crate) fn on_disk(&self) -> Option<(&Path, SystemTime)> {
         let Content::File(file, path) = &self.content else { return None };
         Some((path, file.metadata().ok()?.modified().ok()?))
     }
@@ -86,7 +86,7 @@ impl RdbFile {
     }
 
     /// Reads only the start of the file. `None` unless `mayfly backup` has written it.
-    pub fn manifest(&self) -> Result<Option<Manifest>> {
+    pub(crate) fn manifest(&self) -> Result<Option<Manifest>> {
         let mut reader = self.reader()?;
         loop {
             match reader.next_item().map_err(|error| self.error(&error))? {
@@ -101,7 +101,7 @@ impl RdbFile {
     }
 
     /// Reads the whole file.
-    pub fn read(&self, visit: Visit<'_>) -> Result<Metadata> {
+    pub(crate) fn read(&self, visit: Visit<'_>) -> Result<Metadata> {
         read(self.reader()?, &self.slots, visit)?.map_err(|error| self.error(&error))
     }
 }
@@ -146,7 +146,7 @@ fn read(
 }
 
 /// Splits a part whose payload is a reply to DUMP, by reading it as a file with one key.
-pub fn split(whole: &Part, visit: Visit<'_>) -> Result {
+pub(crate) fn split(whole: &Part, visit: Visit<'_>) -> Result {
     let failed = |why| Error::Failed(format!("cannot copy key {}: {why}", quote(&whole.key)));
     let Some(([kind, body @ ..], [low, high, ..])) =
         whole.payload.split_last_chunk::<FOOTER_BYTES>()
@@ -173,7 +173,7 @@ pub fn split(whole: &Part, visit: Visit<'_>) -> Result {
 }
 
 /// Whether a part has hash fields or set members with TTLs.
-pub fn has_expiring_elements(part: &Part) -> bool {
+pub(crate) fn has_expiring_elements(part: &Part) -> bool {
     [kind::HASH_METADATA, kind::HASH_LISTPACK_EX, kind::HASH_DEADLINES, kind::SET_METADATA]
         .contains(&part.payload[0])
 }

@@ -34,7 +34,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 const PERMILLE: u64 = 1000;
 
 /// Returns false unless an earlier cut-over was interrupted.
-pub fn finish_cut_over(target: &mut Cluster<'_>) -> Result<bool> {
+pub(crate) fn finish_cut_over(target: &mut Cluster<'_>) -> Result<bool> {
     if target.infos()?.iter().all(|it| it.text("import_state") != "complete") {
         return Ok(false);
     }
@@ -46,7 +46,7 @@ pub fn finish_cut_over(target: &mut Cluster<'_>) -> Result<bool> {
     Ok(true)
 }
 
-pub fn run(
+pub(crate) fn run(
     target: &mut Cluster<'_>,
     source: &mut Source,
     fence: &mut Fence,

@@ -24,7 +24,7 @@ use crate::shard::{SLOT_COUNT, SlotSet};
 /// A range of slots is not empty by chance if it should hold this many of the occupied slots.
 const GAP_SLOTS_MIN: usize = 100;
 
-pub fn import(target: &mut Cluster<'_>, files: &[RdbFile], task: &ImportTask) -> Result {
+pub(crate) fn import(target: &mut Cluster<'_>, files: &[RdbFile], task: &ImportTask) -> Result {
     let (console, mut keys) = (target.console, Keys::new(target, files, Selection::default())?);
     let mut plan = Plan::make(target, &keys, Existing::Flush)?;
     plan.check_complete(target, task.is_partial)?;
@@ -72,17 +72,17 @@ type VisitDecoded<'v> =
     &'v mut dyn FnMut(&mut Scratch, &mut Cluster<'_>, u64, &[Vec<u8>]) -> Result;
 
 /// The keys to take from some files.
-pub struct Keys<'a> {
+pub(crate) struct Keys<'a> {
     files: &'a [RdbFile],
     selection: Selection,
     /// Keys that have expired by then are left out of plans and comparisons.
     now_ms: Millis,
     /// The other databases are left out.
-    pub only_databases: Option<BTreeSet<u64>>,
+    pub(crate) only_databases: Option<BTreeSet<u64>>,
 }
 
 impl<'a> Keys<'a> {
-    pub fn new(
+    pub(crate) fn new(
         target: &mut Cluster<'_>,
         files: &'a [RdbFile],
         selection: Selection,
@@ -128,7 +128,7 @@ impl<'a> Keys<'a> {
     }
 
     /// Decodes the keys whose first parts `wants` accepts, a few at a time.
-    pub fn decode(
+    pub(crate) fn decode(
         &self,
         target: &mut Cluster<'_>,
         wants: &mut dyn FnMut(&Part) -> bool,
@@ -163,15 +163,15 @@ impl<'a> Keys<'a> {
 }
 
 #[derive(Default)]
-pub struct Plan {
-    pub inventory: Inventory,
+pub(crate) struct Plan {
+    pub(crate) inventory: Inventory,
     /// How many of the keys the cluster has.
-    pub existing: u64,
+    pub(crate) existing: u64,
     /// In a dry run, those of them that would be left alone.
-    pub kept: KeySet,
+    pub(crate) kept: KeySet,
     ages: Vec<Age>,
     /// The code of each function library, by name.
-    pub libraries: BTreeMap<Vec<u8>, Vec<u8>>,
+    pub(crate) libraries: BTreeMap<Vec<u8>, Vec<u8>>,
     /// The time and the highest fencing token, if backups are restored completely.
     backup: Option<(Millis, u64)>,
     /// Why the files are only a part of the data.
@@ -187,7 +187,11 @@ struct Measured {
 }
 
 impl Plan {
-    pub fn make(target: &mut Cluster<'_>, keys: &Keys<'_>, existing: Existing) -> Result<Self> {
+    pub(crate) fn make(
+        target: &mut Cluster<'_>,
+        keys: &Keys<'_>,
+        existing: Existing,
+    ) -> Result<Self> {
         let (mut plan, databases) = (Self::default(), target.databases());
         plan.inventory.layout = target.layout;
         let mut scratch = Scratch::new(keys.now_ms);
@@ -297,7 +301,7 @@ impl Plan {
         Ok(())
     }
 
-    pub fn check_complete(&self, target: &Cluster<'_>, may_be_partial: bool) -> Result {
+    pub(crate) fn check_complete(&self, target: &Cluster<'_>, may_be_partial: bool) -> Result {
         for why in &self.omissions {
             if !may_be_partial {
                 let advice = "to take only this part of the data, add --partial";
@@ -308,7 +312,7 @@ impl Plan {
         Ok(())
     }
 
-    pub fn changes_libraries(&self, target: &mut Cluster<'_>) -> Result<bool> {
+    pub(crate) fn changes_libraries(&self, target: &mut Cluster<'_>) -> Result<bool> {
         for (name, code) in &self.libraries {
             let list =
                 target.call(0, &[b"FUNCTION", b"LIST", b"WITHCODE", b"LIBRARYNAME", name])?;
@@ -320,7 +324,7 @@ impl Plan {
     }
 
     /// Returns how many keys were written, and those that were left alone.
-    pub fn run(
+    pub(crate) fn run(
         &self,
         target: &mut Cluster<'_>,
         keys: &Keys<'_>,
@@ -358,7 +362,7 @@ fn recorded_time(backup_ms: u64, shard: &Info) -> u64 {
     if restored >= created { restored.saturating_add(999) } else { backup_ms.min(created - 1) }
 }
 
-pub const AOF: &str = "it is the start of an append-only file, whose later commands cannot be \
+pub(crate) const AOF: &str = "it is the start of an append-only file, whose later commands cannot be \
      read; load that into Redis, and SAVE";
 
 /// Redis does not record a file's slots. Returns the ranges that are too long to be empty if the

@@ -20,20 +20,20 @@
 
 mod access;
 mod age;
-pub mod backups;
+pub(crate) mod backups;
 mod census;
-pub mod cluster;
-pub mod compare;
+pub(crate) mod cluster;
+pub(crate) mod compare;
 mod fence;
-pub mod files;
+pub(crate) mod files;
 mod follow;
-pub mod load;
-pub mod options;
-pub mod preflight;
+pub(crate) mod load;
+pub(crate) mod options;
+pub(crate) mod preflight;
 mod scan;
 mod settings;
 mod source;
-pub mod store;
+pub(crate) mod store;
 mod verify;
 mod writer;
 
@@ -48,7 +48,7 @@ use crate::cli::job::links::Links;
 use crate::cli::job::{Error, Job, Result};
 use crate::cli::shard::ranges;
 
-pub fn run(job: &Job, task: &ImportTask) -> Result {
+pub(crate) fn run(job: &Job, task: &ImportTask) -> Result {
     let console = &Console::new(job)?;
     let links = &mut Links::new(job).named("mayfly-import");
     let address = match &task.source {

@@ -13,25 +13,25 @@ use crate::tls::{ClientOptions, Dialler};
 const PASSWORD_VARIABLE: &str = "MAYFLY_SOURCE_AUTH";
 
 #[derive(Clone, Debug)]
-pub struct ImportTask {
-    pub source: ImportSource,
+pub(crate) struct ImportTask {
+    pub(crate) source: ImportSource,
     /// Empty for the default user.
-    pub user: String,
+    pub(crate) user: String,
     /// Empty if none is needed.
-    pub password: String,
-    pub tls: Option<Dialler>,
-    pub cuts_over: bool,
+    pub(crate) password: String,
+    pub(crate) tls: Option<Dialler>,
+    pub(crate) cuts_over: bool,
     /// Whether there is a cut-over that makes the source refuse writes.
-    pub fences: bool,
-    pub scans: bool,
-    pub compare: Compare,
-    pub flushes: bool,
-    pub is_partial: bool,
-    pub ignores_size: bool,
+    pub(crate) fences: bool,
+    pub(crate) scans: bool,
+    pub(crate) compare: Compare,
+    pub(crate) flushes: bool,
+    pub(crate) is_partial: bool,
+    pub(crate) ignores_size: bool,
 }
 
 #[derive(Clone, Debug)]
-pub enum ImportSource {
+pub(crate) enum ImportSource {
     /// Any of its nodes.
     Server(HostPort),
     /// Files and folders.
@@ -40,7 +40,7 @@ pub enum ImportSource {
 
 /// Which values are compared with the source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Compare {
+pub(crate) enum Compare {
     /// Not even the key counts.
     None,
     Sample,
@@ -49,7 +49,7 @@ pub enum Compare {
 
 /// What happens to the keys that the cluster has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Existing {
+pub(crate) enum Existing {
     Keep,
     /// Those that the source has too are overwritten.
     Replace,
@@ -58,21 +58,21 @@ pub enum Existing {
 
 /// Which keys of some files are taken, and where they go. The default is all, to where they were.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Selection {
+pub(crate) struct Selection {
     /// Empty for all names.
-    pub patterns: Vec<Vec<u8>>,
-    pub from_database: Option<u64>,
-    pub to_database: Option<u64>,
-    pub prefix: Vec<u8>,
+    pub(crate) patterns: Vec<Vec<u8>>,
+    pub(crate) from_database: Option<u64>,
+    pub(crate) to_database: Option<u64>,
+    pub(crate) prefix: Vec<u8>,
 }
 
 impl ImportTask {
-    pub fn existing(&self) -> Existing {
+    pub(crate) fn existing(&self) -> Existing {
         if self.flushes { Existing::Flush } else { Existing::Replace }
     }
 }
 
-pub fn command() -> clap::Command {
+pub(crate) fn command() -> clap::Command {
     let source = [
         option("source-user", "name").help("Log in to the source as this user"),
         option("source-pass", "password").help(format!(
@@ -123,7 +123,7 @@ pub fn command() -> clap::Command {
 }
 
 /// The options that `mayfly restore` has too.
-pub fn data_options() -> [Arg; 3] {
+pub(crate) fn data_options() -> [Arg; 3] {
     [
         flag("flush").help("Delete all keys in the cluster first"),
         flag("partial")
@@ -132,7 +132,7 @@ pub fn data_options() -> [Arg; 3] {
     ]
 }
 
-pub fn task(matches: &ArgMatches) -> Result<ImportTask, Invalid> {
+pub(crate) fn task(matches: &ArgMatches) -> Result<ImportTask, Invalid> {
     let (source, url) = source(matches).map_err(Invalid::Usage)?;
     let text = |name| matches.get_one::<String>(name).cloned();
     let files =

@@ -27,23 +27,23 @@ use crate::shard::{Layout, SLOT_COUNT, SlotSet};
 const SAMPLE: SampleSize = SampleSize { keys: 1000, value_bytes: 0..=1 << 20 };
 
 /// What is to be written.
-pub struct Inventory {
+pub(crate) struct Inventory {
     /// That of the cluster.
-    pub layout: Layout,
-    pub keys: KeyCounts,
-    pub bytes: SlotBytes,
+    pub(crate) layout: Layout,
+    pub(crate) keys: KeyCounts,
+    pub(crate) bytes: SlotBytes,
     /// The memory of the keys that it overwrites.
-    pub replaced: SlotBytes,
+    pub(crate) replaced: SlotBytes,
     databases: BTreeMap<u64, Measured>,
-    pub largest_key: u64,
-    pub parts: Parts,
-    pub is_estimate: bool,
+    pub(crate) largest_key: u64,
+    pub(crate) parts: Parts,
+    pub(crate) is_estimate: bool,
     savings: Savings,
 }
 
 /// The memory that the huge parts take while they are decoded.
 #[derive(Default)]
-pub struct Parts {
+pub(crate) struct Parts {
     largest: u64,
     /// How far that takes one empty shard beyond its final size.
     excess: u64,
@@ -52,7 +52,7 @@ pub struct Parts {
 
 impl Parts {
     /// `key_bytes` is the size of the part's key so far.
-    pub fn add(&mut self, part: &Part, key_bytes: u64) {
+    pub(crate) fn add(&mut self, part: &Part, key_bytes: u64) {
         let growth = key_bytes.saturating_sub(if part.goes_on { self.key_bytes } else { 0 });
         let len = if part.payload.len() < OVERSIZED_BYTES { 0 } else { part.payload.len() as u64 };
         let excess = self.excess.saturating_sub(growth).max(len);
@@ -84,7 +84,7 @@ struct Demand {
 
 impl Inventory {
     /// Records the size of a key, and of the one that it overwrites.
-    pub fn add(&mut self, database: u64, key: &[u8], bytes: u64, replaced: u64) {
+    pub(crate) fn add(&mut self, database: u64, key: &[u8], bytes: u64, replaced: u64) {
         let slot = self.layout.imported_slot(database, key);
         self.bytes.add(slot, bytes);
         self.replaced.add(slot, replaced);
@@ -95,7 +95,7 @@ impl Inventory {
     }
 
     /// Samples a key for the estimate of compression. `bytes` is its memory so far.
-    pub fn add_part(&mut self, part: &Part, is_last: bool, bytes: u64) {
+    pub(crate) fn add_part(&mut self, part: &Part, is_last: bool, bytes: u64) {
         if is_last && !part.goes_on {
             let (database, has_ttl) = (part.database, part.deadline_ms.is_some());
             self.savings.add(Key {
@@ -184,7 +184,7 @@ impl Inventory {
     }
 }
 
-pub struct SlotBytes(Vec<u64>);
+pub(crate) struct SlotBytes(Vec<u64>);
 
 impl SlotBytes {
     fn add(&mut self, slot: u16, bytes: u64) {
@@ -215,7 +215,7 @@ impl Default for Inventory {
 
 /// How the data gets in.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Way {
+pub(crate) enum Way {
     /// The nodes follow the source, regardless of `maxmemory`.
     Follow,
     /// This process writes into an empty cluster.
@@ -225,7 +225,7 @@ pub enum Way {
 }
 
 /// Returns whether there is also room for a second copy of the largest key.
-pub fn check(
+pub(crate) fn check(
     target: &mut Cluster<'_>,
     inventory: &Inventory,
     way: Way,
@@ -361,19 +361,23 @@ fn limits(shard: &Info) -> (u64, u64) {
     (capacity, field("mem_bound").or(field("maxmemory")).unwrap_or(capacity).min(capacity))
 }
 
-pub fn check_database(database: u64, databases: u64) -> Result {
+pub(crate) fn check_database(database: u64, databases: u64) -> Result {
     rules::check_database(database, databases as usize).map(drop).map_err(Error::Failed)
 }
 
 /// Fails if the shards would refuse to follow these primaries.
-pub fn check_followable(target: &Cluster<'_>, primaries: &[Primary]) -> Result {
+pub(crate) fn check_followable(target: &Cluster<'_>, primaries: &[Primary]) -> Result {
     let divided = primaries.iter().filter(|_| primaries.len() > 1);
     let mut databases = divided.flat_map(|it| it.counts().into_keys());
     databases.try_for_each(|it| rules::check_spread(it, target.layout)).map_err(Error::Failed)
 }
 
 /// Measures a sample of a running source. A dry run also checks the type of every other key.
-pub fn sample(target: &Cluster<'_>, source: &mut Source, all: &[Primary]) -> Result<Inventory> {
+pub(crate) fn sample(
+    target: &Cluster<'_>,
+    source: &mut Source,
+    all: &[Primary],
+) -> Result<Inventory> {
     let console = target.console;
     // Any time will do, since the sample is not written to the cluster.
     let mut scratch = Scratch::new(unix_seconds() * 1000);

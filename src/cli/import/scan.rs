@@ -18,7 +18,7 @@ use crate::numbers::Millis;
 /// The replies that one pipeline should leave in the source's output buffer.
 const DUMP_BYTES: usize = 1 << 20;
 
-pub fn run(
+pub(crate) fn run(
     target: &mut Cluster<'_>,
     source: &mut Source,
     fence: &mut Fence,
@@ -89,7 +89,7 @@ fn copy(
 
 /// Reads the values of the first few `keys`, and advances past them. Keys that have expired are
 /// left out.
-pub fn dump(
+pub(crate) fn dump(
     server: &mut Server<'_>,
     database: u64,
     keys: &mut &[Vec<u8>],

@@ -40,7 +40,7 @@ impl Settings {
     }
 }
 
-pub fn show(target: &mut Cluster<'_>, source: &mut Source, primary: &Primary) -> Result {
+pub(crate) fn show(target: &mut Cluster<'_>, source: &mut Source, primary: &Primary) -> Result {
     let mut there = Settings::read(&mut |command| {
         let request = encode(&Vec::from_iter(command.iter().map(|it| it.as_bytes())));
         source.at(&primary.group.primary, |it| it.pipeline(0, &[request])).ok()?.pop()

@@ -16,46 +16,46 @@ use crate::node::redis::import::sample::{self, Problem, Sampled};
 use crate::node::redis::import::topology::{Access, Group, SourceError, SourceNode, Topology};
 
 /// The ACL rules for reading a source.
-pub const READER_RULES: &str = "~* +@read +@connection +info";
+pub(crate) const READER_RULES: &str = "~* +@read +@connection +info";
 
-pub struct Source {
+pub(crate) struct Source {
     /// The node that the operator has named.
-    pub given: String,
+    pub(crate) given: String,
     access: Access,
     /// The nodes to ask for the others.
     seeds: Vec<String>,
     /// The given node, and all that a primary has listed.
-    pub members: BTreeSet<String>,
+    pub(crate) members: BTreeSet<String>,
     connections: BTreeMap<String, SourceNode>,
 }
 
 /// A primary, by its own account.
-pub struct Primary {
-    pub group: Group,
-    pub replid: String,
-    pub offset: u64,
-    pub info: Info,
+pub(crate) struct Primary {
+    pub(crate) group: Group,
+    pub(crate) replid: String,
+    pub(crate) offset: u64,
+    pub(crate) info: Info,
     /// The key counts in its INFO, or `None` if that has no current ones.
-    pub listed: Option<KeyCounts>,
+    pub(crate) listed: Option<KeyCounts>,
     /// The other databases that have keys, as [`super::census`] has counted them.
-    pub unlisted: KeyCounts,
+    pub(crate) unlisted: KeyCounts,
 }
 
 impl Primary {
-    pub fn keys(&self) -> u64 {
+    pub(crate) fn keys(&self) -> u64 {
         total(&self.counts())
     }
 
-    pub fn counts(&self) -> KeyCounts {
+    pub(crate) fn counts(&self) -> KeyCounts {
         sum(self.listed.iter().chain([&self.unlisted]))
     }
 
     /// Its replication id, and the one that it had before its last promotion.
-    pub fn histories(&self) -> [&str; 2] {
+    pub(crate) fn histories(&self) -> [&str; 2] {
         [&self.replid, self.info.text("master_replid2")]
     }
 
-    pub fn is_kvrocks(&self) -> bool {
+    pub(crate) fn is_kvrocks(&self) -> bool {
         self.info.get("kvrocks_version").is_some()
     }
 
@@ -64,18 +64,18 @@ impl Primary {
     }
 
     /// The address that a standalone server replicates from.
-    pub fn replica_of(&self) -> Option<String> {
+    pub(crate) fn replica_of(&self) -> Option<String> {
         (self.info.text("role") == "slave").then(|| followed(&self.info))
     }
 }
 
 /// Reads the keys of one primary.
-pub struct Server<'a> {
+pub(crate) struct Server<'a> {
     source: &'a mut Source,
     console: &'a Console<'a>,
     primary: &'a Primary,
     /// How many keys to DUMP at a time. It adapts to their size.
-    pub dump_keys: usize,
+    pub(crate) dump_keys: usize,
 }
 
 /// Takes some keys, and their database.
@@ -83,7 +83,7 @@ type VisitKeys<'v> = &'v mut dyn FnMut(&mut Server<'_>, u64, &[Vec<u8>]) -> Resu
 
 impl Server<'_> {
     /// A user for replication may lack these commands.
-    pub fn allows_reads(&mut self) -> Result<bool> {
+    pub(crate) fn allows_reads(&mut self) -> Result<bool> {
         let requests = [encode(&[b"SCAN", b"0"]), encode(&[b"DUMP", b"mayfly-probe"])];
         let is_refusal =
             |it: &Reply| matches!(it, Reply::Error(why) if is_permanent(ErrorCode::of(why)));
@@ -92,7 +92,7 @@ impl Server<'_> {
 
     /// Visits up to `limit` keys of each database, and all if there is no count to vouch for the
     /// others. A key may come twice.
-    pub fn scan(&mut self, limit: usize, visit: VisitKeys<'_>) -> Result {
+    pub(crate) fn scan(&mut self, limit: usize, visit: VisitKeys<'_>) -> Result {
         self.primary.counts().into_keys().try_for_each(|database| {
             let limit =
                 if self.primary.unlisted.contains_key(&database) { usize::MAX } else { limit };
@@ -142,7 +142,7 @@ fn classify(SourceError { message: why, code, is_tls }: SourceError) -> Error {
 }
 
 /// The ACL rules that allow the command in a NOPERM error.
-pub fn missing_rule(error: &str) -> Option<String> {
+pub(crate) fn missing_rule(error: &str) -> Option<String> {
     let (name, _) = error.split_once("permissions to run the '")?.1.split_once('\'')?;
     Some(match name {
         // Each pair is only useful together.
@@ -153,7 +153,7 @@ pub fn missing_rule(error: &str) -> Option<String> {
 }
 
 impl Source {
-    pub fn new(address: &HostPort, task: &ImportTask, timeout: Duration) -> Self {
+    pub(crate) fn new(address: &HostPort, task: &ImportTask, timeout: Duration) -> Self {
         let (user, password) = (task.user.clone().into(), task.password.clone().into());
         Self {
             given: address.to_string(),
@@ -164,7 +164,7 @@ impl Source {
         }
     }
 
-    pub fn at<T>(
+    pub(crate) fn at<T>(
         &mut self,
         address: &str,
         work: impl FnOnce(&mut SourceNode) -> std::result::Result<T, SourceError>,
@@ -177,7 +177,7 @@ impl Source {
     }
 
     /// Reads all primaries. Together they have each slot once, and none is moving any.
-    pub fn primaries(&mut self) -> Result<Vec<Primary>> {
+    pub(crate) fn primaries(&mut self) -> Result<Vec<Primary>> {
         let topology = self.topology()?;
         let unserved = topology.unserved();
         if !unserved.is_empty() {
@@ -186,7 +186,7 @@ impl Source {
         topology.groups.into_iter().map(|group| self.primary(&group)).collect()
     }
 
-    pub fn topology(&mut self) -> Result<Topology> {
+    pub(crate) fn topology(&mut self) -> Result<Topology> {
         let mut failure = None;
         for seed in self.seeds.clone() {
             match self.at(&seed, SourceNode::topology) {
@@ -202,7 +202,7 @@ impl Source {
     }
 
     /// INFO, with the command statistics if the server has any.
-    pub fn info(&mut self, address: &str) -> Result<String> {
+    pub(crate) fn info(&mut self, address: &str) -> Result<String> {
         self.at(address, |node| match node.text(&[b"INFO", b"all"]) {
             Ok(text) if text.contains(':') => Ok(text),
             Err(why) if why.code.is_none() => Err(why),
@@ -246,11 +246,15 @@ impl Source {
         Ok(primary)
     }
 
-    pub fn server<'a>(&'a mut self, console: &'a Console<'a>, primary: &'a Primary) -> Server<'a> {
+    pub(crate) fn server<'a>(
+        &'a mut self,
+        console: &'a Console<'a>,
+        primary: &'a Primary,
+    ) -> Server<'a> {
         Server { source: self, console, primary, dump_keys: 1 }
     }
 
-    pub fn allows_psync(&mut self, primaries: &[Primary]) -> Result<bool> {
+    pub(crate) fn allows_psync(&mut self, primaries: &[Primary]) -> Result<bool> {
         // The PSYNC of Kvrocks starts another protocol.
         primaries
             .iter()
@@ -272,7 +276,7 @@ impl Source {
 
     /// The code of the function libraries. A shard takes those of only one primary, so all must
     /// have the same. `None` if there may be some that cannot be read.
-    pub fn libraries(&mut self, primaries: &[Primary]) -> Result<Option<Libraries>> {
+    pub(crate) fn libraries(&mut self, primaries: &[Primary]) -> Result<Option<Libraries>> {
         let mut first = None;
         for primary in primaries {
             let address = &primary.group.primary;

@@ -17,22 +17,22 @@ use crate::node::overview::{Info, part};
 use crate::numbers::Millis;
 
 /// The most keys in one pipeline.
-pub const BATCH_KEYS: usize = 1000;
+pub(crate) const BATCH_KEYS: usize = 1000;
 
 /// A [`Scratch`] engine is emptied before the next key once it holds this much.
 const SCRATCH_BYTES: usize = 4 << 20;
 
 /// A command on one key.
-pub struct Request {
+pub(crate) struct Request {
     arguments: Vec<Vec<u8>>,
     key_at: usize,
     /// That of the key which it stores.
-    pub deadline_ms: Option<Millis>,
+    pub(crate) deadline_ms: Option<Millis>,
 }
 
 impl Request {
     /// `command` may include a subcommand, after a space.
-    pub fn new(command: &str, key: &[u8], rest: &[&[u8]]) -> Self {
+    pub(crate) fn new(command: &str, key: &[u8], rest: &[&[u8]]) -> Self {
         let mut arguments: Vec<Vec<u8>> = command.split(' ').map(Vec::from).collect();
         let key_at = arguments.len();
         arguments.extend([key].iter().chain(rest).map(|it| it.to_vec()));
@@ -40,7 +40,7 @@ impl Request {
     }
 
     /// Stores a part under this key and deadline, where 0 stands for none.
-    pub fn store(part: &Part, key: &[u8], deadline_ms: Millis, replaces: bool) -> Self {
+    pub(crate) fn store(part: &Part, key: &[u8], deadline_ms: Millis, replaces: bool) -> Self {
         let deadline = deadline_ms.to_string();
         let mut rest = vec![deadline.as_bytes(), &part.payload];
         if part.goes_on {
@@ -56,13 +56,13 @@ impl Request {
     }
 
     /// Makes a RESTORE fail with BUSYKEY rather than replace a held lock.
-    pub fn keeping_lock(mut self) -> Self {
+    pub(crate) fn keeping_lock(mut self) -> Self {
         self.arguments.push(b"KEEPLOCK".to_vec());
         self
     }
 
     /// Makes the RESTORE of a TTL or a lease keep it relative.
-    pub fn keeping_relative(mut self, part: &Part, level: Level) -> Self {
+    pub(crate) fn keeping_relative(mut self, part: &Part, level: Level) -> Self {
         let applies = part.is_relative && level.has(Feature::ClockSteps);
         self.arguments.extend(applies.then(|| b"LEASE".to_vec()));
         self
@@ -70,7 +70,7 @@ impl Request {
 
     /// Lets a RESTORE that was refused for lack of memory go slightly beyond the limit. Returns
     /// whether that has changed it.
-    pub fn allow_overshoot(&mut self, why: &str) -> bool {
+    pub(crate) fn allow_overshoot(&mut self, why: &str) -> bool {
         let applies = self.arguments[0] == b"RESTORE" && why.starts_with("OOM");
         if applies {
             self.arguments[0] = b"RAFT.RESTORE".to_vec();
@@ -79,23 +79,23 @@ impl Request {
     }
 
     /// Spares a huge value the first refusal, after which the nodes would briefly hold it twice.
-    pub fn sized(mut self) -> Self {
+    pub(crate) fn sized(mut self) -> Self {
         if self.arguments.iter().any(|it| it.len() >= OVERSIZED_BYTES) {
             self.allow_overshoot("OOM");
         }
         self
     }
 
-    pub fn key(&self) -> &[u8] {
+    pub(crate) fn key(&self) -> &[u8] {
         &self.arguments[self.key_at]
     }
 
-    pub fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         client::encode(&Vec::from_iter(self.arguments.iter().map(Vec::as_slice)))
     }
 }
 
-pub trait Store {
+pub(crate) trait Store {
     /// Returns a reply for each request, which may be an error. A request may run more than once.
     fn run(&mut self, database: u64, requests: &[Request]) -> Result<Vec<Reply>>;
 
@@ -107,27 +107,27 @@ pub trait Store {
 
 /// Decodes values as the cluster would, to measure or compare them. It keeps at least the last key,
 /// and has only one database.
-pub struct Scratch {
+pub(crate) struct Scratch {
     engine: Engine,
 }
 
 impl Scratch {
-    pub fn new(now_ms: Millis) -> Self {
+    pub(crate) fn new(now_ms: Millis) -> Self {
         let mut engine = Engine::new(0);
         engine.begin_entry(1, now_ms);
         Self { engine }
     }
 
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.engine.keyspace.memory() > SCRATCH_BYTES
     }
 
-    pub fn set_time(&mut self, now_ms: Millis) {
+    pub(crate) fn set_time(&mut self, now_ms: Millis) {
         self.engine.begin_entry(self.engine.keyspace.entry_index() + 1, now_ms);
     }
 
     /// Returns the memory that the key takes so far.
-    pub fn load(&mut self, part: &Part) -> Result<u64> {
+    pub(crate) fn load(&mut self, part: &Part) -> Result<u64> {
         if !part.goes_on && self.is_full() {
             *self = Self::new(self.engine.keyspace.clock_ms());
         }
@@ -140,7 +140,7 @@ impl Scratch {
     }
 
     /// Fails if the cluster would refuse a function library. Returns its name.
-    pub fn load_library(&mut self, code: &[u8]) -> Result<Vec<u8>> {
+    pub(crate) fn load_library(&mut self, code: &[u8]) -> Result<Vec<u8>> {
         match self.call(&Request::new("FUNCTION LOAD", b"REPLACE", &[code])) {
             Reply::Error(why) => {
                 Err(Error::Failed(format!("the cluster cannot load a function library: {why}")))
@@ -166,36 +166,36 @@ impl Store for Scratch {
 
 /// A set of keys whose memory does not depend on their lengths.
 #[derive(Default)]
-pub struct KeySet(HashSet<u128>);
+pub(crate) struct KeySet(HashSet<u128>);
 
 impl KeySet {
     /// Returns whether the key is new.
-    pub fn insert(&mut self, database: u64, key: &[u8]) -> bool {
+    pub(crate) fn insert(&mut self, database: u64, key: &[u8]) -> bool {
         self.0.insert(digest_of(&(database, key)))
     }
 
-    pub fn contains(&self, database: u64, key: &[u8]) -> bool {
+    pub(crate) fn contains(&self, database: u64, key: &[u8]) -> bool {
         self.0.contains(&digest_of(&(database, key)))
     }
 
-    pub fn count(&self) -> u64 {
+    pub(crate) fn count(&self) -> u64 {
         self.0.len() as u64
     }
 }
 
 /// The keys of one database.
 #[derive(Clone, Copy, Default)]
-pub struct KeyCount {
-    pub all: u64,
+pub(crate) struct KeyCount {
+    pub(crate) all: u64,
     /// Those that cannot expire, neither whole nor field by field.
-    pub persistent: u64,
+    pub(crate) persistent: u64,
 }
 
 /// By database.
-pub type KeyCounts = BTreeMap<u64, KeyCount>;
+pub(crate) type KeyCounts = BTreeMap<u64, KeyCount>;
 
 /// Adds up the keyspace sections of some servers.
-pub fn key_counts<'a>(servers: impl IntoIterator<Item = &'a Info>) -> KeyCounts {
+pub(crate) fn key_counts<'a>(servers: impl IntoIterator<Item = &'a Info>) -> KeyCounts {
     let mut counts = KeyCounts::new();
     for (database, line) in servers.into_iter().flat_map(Info::databases) {
         let field = |name| part(line, name).parse::<u64>().unwrap_or(0);
@@ -208,7 +208,7 @@ pub fn key_counts<'a>(servers: impl IntoIterator<Item = &'a Info>) -> KeyCounts 
     counts
 }
 
-pub fn sum<'a>(all: impl IntoIterator<Item = &'a KeyCounts>) -> KeyCounts {
+pub(crate) fn sum<'a>(all: impl IntoIterator<Item = &'a KeyCounts>) -> KeyCounts {
     let mut counts = KeyCounts::new();
     for (database, more) in all.into_iter().flatten() {
         let count = counts.entry(*database).or_default();
@@ -218,17 +218,17 @@ pub fn sum<'a>(all: impl IntoIterator<Item = &'a KeyCounts>) -> KeyCounts {
     counts
 }
 
-pub fn total(counts: &KeyCounts) -> u64 {
+pub(crate) fn total(counts: &KeyCounts) -> u64 {
     counts.values().map(|it| it.all).sum()
 }
 
 /// `None` unless the reply is an integer of at least 0.
-pub fn number(reply: &Reply) -> Option<u64> {
+pub(crate) fn number(reply: &Reply) -> Option<u64> {
     if let Reply::Integer(number) = reply { u64::try_from(*number).ok() } else { None }
 }
 
 /// Empty unless the reply is a string.
-pub fn bytes(reply: &Reply) -> &[u8] {
+pub(crate) fn bytes(reply: &Reply) -> &[u8] {
     match reply {
         Reply::Bulk(bytes) => bytes,
         Reply::Simple(text) => text.as_bytes(),
@@ -237,15 +237,15 @@ pub fn bytes(reply: &Reply) -> &[u8] {
 }
 
 /// Empty unless the reply is an array.
-pub fn items(reply: &Reply) -> &[Reply] {
+pub(crate) fn items(reply: &Reply) -> &[Reply] {
     if let Reply::Array(items) = reply { items } else { &[] }
 }
 
-pub fn parse<T: std::str::FromStr>(reply: &Reply) -> Option<T> {
+pub(crate) fn parse<T: std::str::FromStr>(reply: &Reply) -> Option<T> {
     str::from_utf8(bytes(reply)).ok()?.parse().ok()
 }
 
 /// A key, as messages show it.
-pub fn quote(key: &[u8]) -> String {
+pub(crate) fn quote(key: &[u8]) -> String {
     format!("'{}'", key[..key.len().min(128)].escape_ascii())
 }

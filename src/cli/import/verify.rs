@@ -30,7 +30,7 @@ enum Activity {
 }
 
 /// Precondition: the cluster has been given all of `last`.
-pub fn run(
+pub(crate) fn run(
     target: &mut Cluster<'_>,
     source: &mut Source,
     last: &[Primary],

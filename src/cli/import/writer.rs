@@ -22,7 +22,7 @@ use crate::node::overview::Info;
 use crate::numbers::Millis;
 use crate::shard::SLOT_COUNT;
 
-pub const TEMPORARY_PREFIX: &str = "mayfly-partial-key:";
+pub(crate) const TEMPORARY_PREFIX: &str = "mayfly-partial-key:";
 
 /// How often a key in several parts is started.
 const ATTEMPTS: usize = 5;
@@ -50,11 +50,11 @@ static TAGS: LazyLock<Vec<u32>> = LazyLock::new(|| {
     tags
 });
 
-pub struct Writer<'t, 'a> {
-    pub target: &'t mut Cluster<'a>,
+pub(crate) struct Writer<'t, 'a> {
+    pub(crate) target: &'t mut Cluster<'a>,
     replaces: bool,
     /// There may be no room for two versions of a large key, so the old one is deleted first.
-    pub deletes_first: bool,
+    pub(crate) deletes_first: bool,
     /// The database of `batch` and `temporary`.
     database: u64,
     batch: Vec<Request>,
@@ -66,9 +66,9 @@ pub struct Writer<'t, 'a> {
     /// The shards that compress values.
     compressing: Vec<String>,
     expected: u64,
-    pub written: u64,
+    pub(crate) written: u64,
     /// The keys that were left alone because they exist, or are held locks.
-    pub kept: KeySet,
+    pub(crate) kept: KeySet,
 }
 
 struct Temporary {
@@ -78,7 +78,11 @@ struct Temporary {
 }
 
 impl<'t, 'a> Writer<'t, 'a> {
-    pub fn begin(target: &'t mut Cluster<'a>, existing: Existing, expected: u64) -> Result<Self> {
+    pub(crate) fn begin(
+        target: &'t mut Cluster<'a>,
+        existing: Existing,
+        expected: u64,
+    ) -> Result<Self> {
         if existing == Existing::Flush {
             target.call_all(&[b"FLUSHALL"])?;
         }
@@ -104,7 +108,7 @@ impl<'t, 'a> Writer<'t, 'a> {
         })
     }
 
-    pub fn load_library(&mut self, code: &[u8]) -> Result {
+    pub(crate) fn load_library(&mut self, code: &[u8]) -> Result {
         let options: &[&[u8]] = if self.replaces { &[b"REPLACE", code] } else { &[code] };
         for shard in 0..self.target.shards().len() {
             match self.target.call(shard, &[&[&b"FUNCTION"[..], b"LOAD"], options].concat()) {
@@ -116,7 +120,7 @@ impl<'t, 'a> Writer<'t, 'a> {
     }
 
     /// Writes the keys that `read` yields. It must yield the same ones each time it is called.
-    pub fn write(&mut self, read: &dyn Fn(Visit<'_>) -> Result) -> Result {
+    pub(crate) fn write(&mut self, read: &dyn Fn(Visit<'_>) -> Result) -> Result {
         let (mut done, mut attempts) = (0, 0);
         loop {
             let mut position = 0u64;

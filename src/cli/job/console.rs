@@ -21,7 +21,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 const BAR_TEMPLATE: &str = "[{bar:20}] {percent:>3}% {elapsed:>3}  {wide_msg}";
 
-pub struct Console<'a> {
+pub(crate) struct Console<'a> {
     job: &'a Job,
     signals: Signals,
     last_line: Cell<Instant>,
@@ -31,27 +31,27 @@ pub struct Console<'a> {
 
 /// Tracks how long something has been failing.
 #[derive(Default)]
-pub struct Wait {
+pub(crate) struct Wait {
     since: Option<Instant>,
     /// The latest reason, and since when it has applied unless it has been reported.
     reason: (String, Option<Instant>),
 }
 
 impl<'a> Console<'a> {
-    pub fn new(job: &'a Job) -> Result<Self> {
+    pub(crate) fn new(job: &'a Job) -> Result<Self> {
         let signals = Signals::of_stop_and_hangup().map_err(system_error)?;
         Ok(Self { job, signals, last_line: Cell::new(Instant::now()), bar: RefCell::default() })
     }
 
     /// Prints a line. The work goes on even if nobody reads the output.
-    pub fn say(&self, text: impl AsRef<str>) {
+    pub(crate) fn say(&self, text: impl AsRef<str>) {
         let print = || drop(writeln!(io::stdout(), "{}", text.as_ref()));
         self.bar.borrow().as_ref().map_or_else(print, |bar| bar.suspend(print));
         self.last_line.set(Instant::now());
     }
 
     /// Prints aligned columns. Those from `first_number` on, except the last, are aligned right.
-    pub fn table<const N: usize>(&self, rows: &[[String; N]], first_number: usize) {
+    pub(crate) fn table<const N: usize>(&self, rows: &[[String; N]], first_number: usize) {
         let widths: [usize; N] =
             std::array::from_fn(|at| rows.iter().map(|row| row[at].len()).max().unwrap_or(0));
         for row in rows {
@@ -66,16 +66,16 @@ impl<'a> Console<'a> {
         }
     }
 
-    pub fn signals(&self) -> &Signals {
+    pub(crate) fn signals(&self) -> &Signals {
         &self.signals
     }
 
-    pub fn is_dry_run(&self) -> bool {
+    pub(crate) fn is_dry_run(&self) -> bool {
         self.job.is_dry_run
     }
 
     /// Returns false in a dry run, and an error unless the operator agrees.
-    pub fn confirm(&self, question: &str) -> Result<bool> {
+    pub(crate) fn confirm(&self, question: &str) -> Result<bool> {
         if self.job.is_dry_run {
             self.say("Dry run: nothing was changed.");
             return Ok(false);
@@ -99,7 +99,7 @@ impl<'a> Console<'a> {
         }
     }
 
-    pub fn show_progress(&self, done: u64, total: u64, text: &str) {
+    pub(crate) fn show_progress(&self, done: u64, total: u64, text: &str) {
         let bar = self.bar.borrow_mut().get_or_insert_with(|| new_bar(total)).clone();
         bar.set_position(done);
         bar.set_message(text.to_owned());
@@ -108,22 +108,22 @@ impl<'a> Console<'a> {
         }
     }
 
-    pub fn end_progress(&self) {
+    pub(crate) fn end_progress(&self) {
         if let Some(bar) = self.bar.take() {
             bar.finish_and_clear();
         }
     }
 
-    pub fn pause(&self) -> Result {
+    pub(crate) fn pause(&self) -> Result {
         self.pause_for(POLL_INTERVAL)
     }
 
-    pub fn pause_for(&self, time: Duration) -> Result {
+    pub(crate) fn pause_for(&self, time: Duration) -> Result {
         self.signals.wait(time).map_err(system_error)?;
         self.check_signals()
     }
 
-    pub fn check_signals(&self) -> Result {
+    pub(crate) fn check_signals(&self) -> Result {
         if !self.signals.stop_requested() {
             return Ok(());
         }
@@ -136,7 +136,7 @@ impl<'a> Console<'a> {
     }
 
     /// Repeats `attempt` while it returns [`Error::Pending`], for at most `--wait`.
-    pub fn persist<T>(&self, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    pub(crate) fn persist<T>(&self, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
         let mut wait = Wait::default();
         loop {
             if let Some(value) = self.tolerate(&mut wait, attempt())? {
@@ -147,7 +147,7 @@ impl<'a> Console<'a> {
     }
 
     /// Turns [`Error::Pending`] into `None`, until there has been no success for `--wait`.
-    pub fn tolerate<T>(&self, wait: &mut Wait, outcome: Result<T>) -> Result<Option<T>> {
+    pub(crate) fn tolerate<T>(&self, wait: &mut Wait, outcome: Result<T>) -> Result<Option<T>> {
         let Err(Error::Pending(why)) = outcome else {
             *wait = Wait::default();
             return outcome.map(Some);

@@ -19,14 +19,14 @@ fn is_temporary(code: ErrorCode) -> bool {
 
 /// A connection to one node. After an [`Error::Pending`] it must not be used again, since a reply
 /// may still be in flight.
-pub struct Node {
-    pub address: String,
+pub(crate) struct Node {
+    pub(crate) address: String,
     client: Client,
 }
 
 impl Node {
     /// An error reply is returned as an error.
-    pub fn call(&mut self, arguments: &[&[u8]]) -> Result<Reply> {
+    pub(crate) fn call(&mut self, arguments: &[&[u8]]) -> Result<Reply> {
         let reply = self.client.send(arguments).and_then(|()| self.client.receive());
         let address = &self.address;
         let reply = reply.map_err(|error| unreachable(address, &error.into()))?;
@@ -41,7 +41,7 @@ impl Node {
     }
 
     /// Error replies are returned as replies, unless they are temporary or redirects.
-    pub fn pipeline(&mut self, database: u64, requests: &[Vec<u8>]) -> Result<Vec<Reply>> {
+    pub(crate) fn pipeline(&mut self, database: u64, requests: &[Vec<u8>]) -> Result<Vec<Reply>> {
         let replies = self.client.pipeline(database, requests);
         let replies = replies.map_err(|error| unreachable(&self.address, &error.into()))?;
         for reply in &replies {
@@ -55,23 +55,23 @@ impl Node {
         Ok(replies)
     }
 
-    pub fn into_client(self) -> Client {
+    pub(crate) fn into_client(self) -> Client {
         self.client
     }
 
-    pub fn bulk(&mut self, arguments: &[&[u8]]) -> Result<Vec<u8>> {
+    pub(crate) fn bulk(&mut self, arguments: &[&[u8]]) -> Result<Vec<u8>> {
         match self.call(arguments)? {
             Reply::Bulk(bytes) => Ok(bytes),
             _ => Err(self.unexpected()),
         }
     }
 
-    pub fn text(&mut self, arguments: &[&[u8]]) -> Result<String> {
+    pub(crate) fn text(&mut self, arguments: &[&[u8]]) -> Result<String> {
         Ok(String::from_utf8_lossy(&self.bulk(arguments)?).into_owned())
     }
 
     /// The INFO of a node that is a member of a cluster, and has its data.
-    pub fn info(&mut self) -> Result<Info> {
+    pub(crate) fn info(&mut self) -> Result<Info> {
         let info = Info::parse(&self.text(&[b"INFO", b"raft", b"keyspace", b"health"])?);
         let address = &self.address;
         match info.get("raft_state") {
@@ -82,12 +82,12 @@ impl Node {
     }
 
     /// The name in this node's `--shard` option. `None` also if CONFIG is not allowed.
-    pub fn configured_name(&mut self) -> Result<Option<String>> {
+    pub(crate) fn configured_name(&mut self) -> Result<Option<String>> {
         Ok(self.setting("shard")?.filter(|name| is_valid_name(name)))
     }
 
     /// `None` if the node lacks the setting, or CONFIG is not allowed.
-    pub fn setting(&mut self, name: &str) -> Result<Option<String>> {
+    pub(crate) fn setting(&mut self, name: &str) -> Result<Option<String>> {
         let pair = match self.call(&[b"CONFIG", b"GET", name.as_bytes()]) {
             Ok(Reply::Array(pair)) => pair,
             Err(error @ Error::Pending(_)) => return Err(error),
@@ -98,18 +98,18 @@ impl Node {
     }
 
     /// `None` if the node's cluster is not sharded.
-    pub fn state(&mut self) -> Result<Option<Shard>> {
+    pub(crate) fn state(&mut self) -> Result<Option<Shard>> {
         let state = decode::<Option<Shard>>(&self.bulk(&[b"RAFT.SHARD", b"STATE"])?).ok();
         let is_valid = |state: &Option<Shard>| state.iter().all(|it| it.view().is_valid());
         state.filter(is_valid).ok_or_else(|| self.unexpected())
     }
 
-    pub fn apply(&mut self, request: &Request) -> Result<View> {
+    pub(crate) fn apply(&mut self, request: &Request) -> Result<View> {
         let view = decode::<View>(&self.bulk(&[b"RAFT.SHARD", b"APPLY", &encode(request)])?);
         view.ok().filter(View::is_valid).ok_or_else(|| self.unexpected())
     }
 
-    pub fn unexpected(&self) -> Error {
+    pub(crate) fn unexpected(&self) -> Error {
         let advice = "use the same version of mayfly as the nodes";
         Error::Failed(format!("{}: unexpected reply; {advice}", self.address))
     }
@@ -144,32 +144,32 @@ impl Link {
     }
 }
 
-pub struct Links<'a> {
+pub(crate) struct Links<'a> {
     job: &'a Job,
     client_name: Option<&'static str>,
     shards: BTreeMap<String, Link>,
 }
 
 impl<'a> Links<'a> {
-    pub fn new(job: &'a Job) -> Self {
+    pub(crate) fn new(job: &'a Job) -> Self {
         Self { job, client_name: None, shards: BTreeMap::new() }
     }
 
     /// Names the connections, from which the live page can tell that an import is running.
-    pub fn named(self, name: &'static str) -> Self {
+    pub(crate) fn named(self, name: &'static str) -> Self {
         Self { client_name: (!self.job.is_dry_run).then_some(name), ..self }
     }
 
     /// The addresses of `--address`.
-    pub fn seeds(&self) -> &'a [String] {
+    pub(crate) fn seeds(&self) -> &'a [String] {
         &self.job.target.addresses
     }
 
-    pub fn timeout(&self) -> Duration {
+    pub(crate) fn timeout(&self) -> Duration {
         self.job.target.timeout
     }
 
-    pub fn connect(&self, address: &str) -> Result<Node> {
+    pub(crate) fn connect(&self, address: &str) -> Result<Node> {
         let mut client =
             self.job.target.connect(address).map_err(|why| unreachable(address, &why))?;
         if let Some(name) = self.client_name {
@@ -180,7 +180,7 @@ impl<'a> Links<'a> {
     }
 
     /// Connects to a shard with `plain-clients` as an application does.
-    pub fn connect_to_all_shards(&self, address: &str) -> Result<Node> {
+    pub(crate) fn connect_to_all_shards(&self, address: &str) -> Result<Node> {
         let connect = || {
             let mut client = self.job.target.open(address)?;
             client.ask_for_all_shards()?;
@@ -191,7 +191,7 @@ impl<'a> Links<'a> {
     }
 
     /// Runs `ask` on one node after another, until it succeeds.
-    pub fn first<T>(
+    pub(crate) fn first<T>(
         &self,
         addresses: &[String],
         mut ask: impl FnMut(&mut Node) -> Result<T>,
@@ -212,13 +212,13 @@ impl<'a> Links<'a> {
     }
 
     /// The names of the shards that have answered before.
-    pub fn connected(&self) -> Vec<String> {
+    pub(crate) fn connected(&self) -> Vec<String> {
         let links = self.shards.iter().filter(|(_, link)| link.node.is_some());
         links.map(|(name, _)| name.clone()).collect()
     }
 
     /// Uses a node from the command line, which has replied with this state, for its shard.
-    pub fn adopt(&mut self, node: Node, state: &Shard) {
+    pub(crate) fn adopt(&mut self, node: Node, state: &Shard) {
         self.shards.entry(state.name().to_owned()).or_default().given = Some(node.address.clone());
         self.keep(node, state);
     }
@@ -233,7 +233,7 @@ impl<'a> Links<'a> {
         self.shards.entry(state.name().to_owned()).or_default().node = Some(node);
     }
 
-    pub fn state(&mut self, name: &str) -> Result<Shard> {
+    pub(crate) fn state(&mut self, name: &str) -> Result<Shard> {
         let link = self.shards.entry(name.to_owned()).or_default();
         let newest = link.record.as_ref().map(|record| record.incarnation);
         // An address may have passed to another cluster, or belong to an earlier incarnation.
@@ -259,7 +259,11 @@ impl<'a> Links<'a> {
     }
 
     /// Runs `work` once, on a node of a shard.
-    pub fn at<T>(&mut self, name: &str, work: impl FnOnce(&mut Node) -> Result<T>) -> Result<T> {
+    pub(crate) fn at<T>(
+        &mut self,
+        name: &str,
+        work: impl FnOnce(&mut Node) -> Result<T>,
+    ) -> Result<T> {
         if self.shards.get(name).is_none_or(|link| link.node.is_none()) {
             self.state(name)?;
         }
@@ -271,22 +275,22 @@ impl<'a> Links<'a> {
         outcome
     }
 
-    pub fn apply(&mut self, name: &str, request: &Request) -> Result<View> {
+    pub(crate) fn apply(&mut self, name: &str, request: &Request) -> Result<View> {
         self.at(name, |node| node.apply(request))
     }
 
     /// The start of a shell command that sends a request to the node at `address`.
-    pub fn redis_cli(&self, address: &str) -> String {
+    pub(crate) fn redis_cli(&self, address: &str) -> String {
         redis_cli(address, &self.job.target.cli_options)
     }
 
     /// Like [`Self::redis_cli`], for CLUSTER, which `plain-clients` refuses to other programs.
-    pub fn call(&self, address: &str) -> String {
+    pub(crate) fn call(&self, address: &str) -> String {
         command_line("mayfly call", address, &self.job.target.cli_options)
     }
 
     /// The address of a node of this shard, preferably one that has just answered.
-    pub fn address(&self, name: &str) -> Option<String> {
+    pub(crate) fn address(&self, name: &str) -> Option<String> {
         let link = self.shards.get(name)?;
         let connected = link.node.as_ref().map(|node| node.address.clone());
         connected.or_else(|| link.addresses().into_iter().next())

@@ -1,8 +1,8 @@
 //! What `mayfly shard`, `import` and `restore` share. They show a plan, ask for confirmation, and
 //! keep working through failovers.
 
-pub mod console;
-pub mod links;
+pub(crate) mod console;
+pub(crate) mod links;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::sys;
 const INTERRUPTED: u8 = 130;
 
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     /// A failure that may be temporary; see [`console::Console::persist`].
     #[error("{0}")]
     Pending(String),
@@ -28,7 +28,7 @@ pub enum Error {
 }
 
 impl Error {
-    pub fn exit_code(&self) -> ExitCode {
+    pub(crate) fn exit_code(&self) -> ExitCode {
         match self {
             Self::Interrupted => ExitCode::from(INTERRUPTED),
             Self::Pending(_) | Self::Failed(_) => ExitCode::FAILURE,
@@ -36,19 +36,19 @@ impl Error {
     }
 }
 
-pub type Result<T = ()> = std::result::Result<T, Error>;
+pub(crate) type Result<T = ()> = std::result::Result<T, Error>;
 
 #[derive(Clone, Debug)]
-pub struct Job {
-    pub target: Target,
-    pub is_dry_run: bool,
+pub(crate) struct Job {
+    pub(crate) target: Target,
+    pub(crate) is_dry_run: bool,
     /// `--yes`.
-    pub is_confirmed: bool,
+    pub(crate) is_confirmed: bool,
     /// How long to wait for a shard to join, or for a node to answer.
-    pub wait: Duration,
+    pub(crate) wait: Duration,
 }
 
-pub fn with_options(tool: clap::Command) -> clap::Command {
+pub(crate) fn with_options(tool: clap::Command) -> clap::Command {
     let tool = tool
         .arg(flag("dry-run").help("Show what would be done, and change nothing"))
         .arg(flag("yes").short('y').help("Do not ask for confirmation; needed without a terminal"))
@@ -62,7 +62,7 @@ pub fn with_options(tool: clap::Command) -> clap::Command {
 }
 
 impl Job {
-    pub fn read(matches: &ArgMatches) -> std::result::Result<Self, Invalid> {
+    pub(crate) fn read(matches: &ArgMatches) -> std::result::Result<Self, Invalid> {
         Ok(Self {
             target: Target::read(matches)?,
             is_dry_run: matches.get_flag("dry-run"),
@@ -72,7 +72,7 @@ impl Job {
     }
 
     /// For a tool that writes keys, which must not silently ignore a URL's database.
-    pub fn without_database(self) -> std::result::Result<Self, Invalid> {
+    pub(crate) fn without_database(self) -> std::result::Result<Self, Invalid> {
         match self.target.database {
             0 => Ok(self),
             _ => Err(Invalid::Usage("a URL cannot choose the database to write to; leave it out")),
@@ -80,14 +80,14 @@ impl Job {
     }
 }
 
-pub fn random_id() -> Result<u128> {
+pub(crate) fn random_id() -> Result<u128> {
     let mut id = [0; 16];
     sys::fill_randomly(&mut id).map_err(|error| Error::Failed(error.to_string()))?;
     Ok(u128::from_le_bytes(id))
 }
 
 /// As in `1 key` and `2 keys`.
-pub fn count(number: impl TryInto<u64>, noun: &str) -> String {
+pub(crate) fn count(number: impl TryInto<u64>, noun: &str) -> String {
     match number.try_into().unwrap_or(u64::MAX) {
         1 => format!("1 {noun}"),
         number => format!("{number} {noun}s"),

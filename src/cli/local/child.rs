@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use crate::sys;
 
 /// A running `mayfly node`. Dropping it kills the process.
-pub struct Child {
+pub(crate) struct Child {
     process: process::Child,
     since: Instant,
 }
@@ -17,7 +17,7 @@ pub struct Child {
 impl Child {
     /// Starts this binary as a node that logs to our stderr. It gets its own process group, so that
     /// Ctrl-C reaches only the supervisor, which then stops the nodes.
-    pub fn spawn(arguments: Vec<OsString>) -> io::Result<Self> {
+    pub(crate) fn spawn(arguments: Vec<OsString>) -> io::Result<Self> {
         let process = Command::new(sys::own_program())
             .args(arguments)
             .stdin(Stdio::null())
@@ -27,11 +27,11 @@ impl Child {
         Ok(Self { process, since: Instant::now() })
     }
 
-    pub fn pid(&self) -> u32 {
+    pub(crate) fn pid(&self) -> u32 {
         self.process.id()
     }
 
-    pub fn age(&self) -> Duration {
+    pub(crate) fn age(&self) -> Duration {
         self.since.elapsed()
     }
 
@@ -39,16 +39,16 @@ impl Child {
     /// Harmless if it has already exited.
     ///
     /// Precondition: `try_wait` has not yet returned its status.
-    pub fn interrupt(&self) -> io::Result<()> {
+    pub(crate) fn interrupt(&self) -> io::Result<()> {
         sys::interrupt(self.process.id())
     }
 
     /// Like [`Self::interrupt`], but the node waits for a final backup.
-    pub fn terminate(&self) -> io::Result<()> {
+    pub(crate) fn terminate(&self) -> io::Result<()> {
         sys::terminate(self.process.id())
     }
 
-    pub fn try_wait(&mut self) -> io::Result<Option<ExitStatus>> {
+    pub(crate) fn try_wait(&mut self) -> io::Result<Option<ExitStatus>> {
         self.process.try_wait()
     }
 }

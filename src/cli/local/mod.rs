@@ -6,7 +6,7 @@
 //! the kernel kills them if the supervisor is killed (`--supervisor`).
 
 mod child;
-pub mod options;
+pub(crate) mod options;
 mod readiness;
 
 use std::ffi::OsString;
@@ -62,7 +62,7 @@ const CPUS_PER_NODE_MIN: usize = 3;
 const NET_CPUS_MAX: usize = 8;
 
 #[derive(Debug, thiserror::Error)]
-pub enum LocalError {
+pub(crate) enum LocalError {
     #[error("node {number} (port {port}) ended before the cluster was ready: {status}")]
     EndedEarly { number: usize, port: u16, status: ExitStatus },
     #[error("all nodes have exited; the data is lost")]
@@ -77,7 +77,7 @@ pub enum LocalError {
 ///
 /// Precondition: called on the main thread, before there is another one. The nodes are tied to the
 /// thread that starts them.
-pub fn run(config: &LocalConfig) -> Result<(), LocalError> {
+pub(crate) fn run(config: &LocalConfig) -> Result<(), LocalError> {
     let mut supervisor = Supervisor::new(config)?;
     // Print this once here, because the nodes log only warnings and errors.
     if let Some(why) = preflight::epoll_instead(config.nodes[0].io) {

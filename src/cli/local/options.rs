@@ -13,21 +13,21 @@ use crate::node::shared::random_id;
 
 /// A whole cluster on this machine.
 #[derive(Clone, Debug)]
-pub struct LocalConfig {
+pub(crate) struct LocalConfig {
     /// The configuration of each node, as that node will load it: port, limits, password.
     ///
     /// Invariant: not empty.
-    pub nodes: Vec<NodeConfig>,
-    pub respawn: Respawn,
+    pub(crate) nodes: Vec<NodeConfig>,
+    pub(crate) respawn: Respawn,
     /// Options given by the user, passed to each node unchanged.
-    pub node_options: Vec<(&'static str, String)>,
+    pub(crate) node_options: Vec<(&'static str, String)>,
     /// The password that was generated, because other machines could not connect without one.
-    pub generated_password: Option<String>,
+    pub(crate) generated_password: Option<String>,
 }
 
 /// Whether to restart a node that exits after the cluster is ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Respawn {
+pub(crate) enum Respawn {
     Never,
     Always,
 }
@@ -70,7 +70,7 @@ fn forwarded() -> impl Iterator<Item = (usize, &'static Directive)> {
     all().filter(|(_, directive)| !SET_BY_LOCAL.contains(&directive.name))
 }
 
-pub fn command() -> clap::Command {
+pub(crate) fn command() -> clap::Command {
     clap::Command::new("local")
         .about("Run a whole cluster on this machine, one process per node")
         .args_override_self(true)
@@ -119,7 +119,7 @@ pub fn command() -> clap::Command {
         .args(forwarded().map(option))
 }
 
-pub fn config(matches: &ArgMatches) -> Result<LocalConfig, ConfigError> {
+pub(crate) fn config(matches: &ArgMatches) -> Result<LocalConfig, ConfigError> {
     let given =
         |name| *matches.get_one::<u16>(name).expect("invariant: both options have a default");
     let (count, first_port) = (given("nodes"), given("port"));

@@ -15,7 +15,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Why a node is not ready yet.
 #[derive(Debug, thiserror::Error)]
-pub enum NotReady {
+pub(crate) enum NotReady {
     #[error("{0}")]
     Unreachable(Unreachable),
     #[error("{}", unexpected(.0))]
@@ -40,20 +40,20 @@ fn unexpected(reply: &Reply) -> String {
 }
 
 /// Whether any server replies on the node's port within `timeout`, even with an error.
-pub fn is_port_served(node: &NodeConfig, timeout: Duration) -> bool {
+pub(crate) fn is_port_served(node: &NodeConfig, timeout: Duration) -> bool {
     connect(node, timeout).is_ok_and(|mut client| client.call(&["PING"]).is_ok())
 }
 
 /// Checks that a node is process `pid`, is up, knows a leader, sees `voters` voters, and answers a
 /// linearizable read, which requires that the leader has committed an entry. Returns the node's
 /// HTTP port.
-pub fn check(node: &NodeConfig, pid: u32, voters: usize) -> Result<Option<u16>, NotReady> {
+pub(crate) fn check(node: &NodeConfig, pid: u32, voters: usize) -> Result<Option<u16>, NotReady> {
     let password = node.settings.tunables().requirepass;
     check_by(connect(node, REPLY_TIMEOUT)?, &password, pid, voters, node.shard.as_ref())
 }
 
 /// Tells a node not to wait for a replacement when it stops.
-pub fn expect_full_stop(node: &NodeConfig) -> Result<(), ClientError> {
+pub(crate) fn expect_full_stop(node: &NodeConfig) -> Result<(), ClientError> {
     let (mut client, password) =
         (connect(node, REPLY_TIMEOUT)?, node.settings.tunables().requirepass);
     if !password.is_empty() {

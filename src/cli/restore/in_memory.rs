@@ -26,7 +26,7 @@ const OTHERS_SHOWN_MAX: usize = 8;
 const SAME_FLUSH_MS: Millis = 60_000;
 
 /// Narrows the task down to the chosen flush: its time, and its database if it had only one.
-pub fn download(target: &mut Cluster<'_>, task: &mut RestoreTask) -> Result<Vec<RdbFile>> {
+pub(crate) fn download(target: &mut Cluster<'_>, task: &mut RestoreTask) -> Result<Vec<RdbFile>> {
     let mut shards = Vec::new();
     for shard in 0..target.shards().len() {
         let nodes = target.nodes(shard)?;

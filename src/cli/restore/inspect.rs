@@ -9,7 +9,7 @@ use crate::cli::import::store::Scratch;
 use crate::cli::job::console::Console;
 use crate::cli::job::{Error, Result, count};
 
-pub fn list(console: &Console<'_>, all: &[Found]) -> Result {
+pub(crate) fn list(console: &Console<'_>, all: &[Found]) -> Result {
     let mut rows = vec![["TIME", "KIND", "SHARD", "KEYS", "SIZE", "FILE"].map(str::to_owned)];
     for found in all {
         let row = [
@@ -29,7 +29,7 @@ pub fn list(console: &Console<'_>, all: &[Found]) -> Result {
     Ok(())
 }
 
-pub fn verify(console: &Console<'_>, all: &[Found]) -> Result {
+pub(crate) fn verify(console: &Console<'_>, all: &[Found]) -> Result {
     let mut failed = 0;
     for Found { path, .. } in all {
         let name = path.display().to_string();

@@ -8,7 +8,7 @@ use crate::cli::import::options::Selection;
 use crate::cli::import::store::{KeySet, quote};
 use crate::cli::job::{Error, Result, count};
 
-pub fn report(
+pub(crate) fn report(
     target: &mut Cluster<'_>,
     keys: &Keys<'_>,
     selection: &Selection,

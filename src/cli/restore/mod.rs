@@ -4,7 +4,7 @@
 mod in_memory;
 mod inspect;
 mod kept;
-pub mod options;
+pub(crate) mod options;
 
 use self::inspect::{list, verify};
 use self::options::{RestoreAction, RestoreTask};
@@ -19,7 +19,7 @@ use super::job::console::Console;
 use super::job::links::Links;
 use super::job::{Error, Job, Result, count};
 
-pub fn run(job: &Job, task: &RestoreTask) -> Result {
+pub(crate) fn run(job: &Job, task: &RestoreTask) -> Result {
     let console = &Console::new(job)?;
     let links = &mut Links::new(job).named("mayfly-restore");
     let files = match task.action {

@@ -13,23 +13,23 @@ use crate::cli::job;
 use crate::cli::target::url::{is_url, split_scheme};
 
 #[derive(Clone, Debug)]
-pub struct RestoreTask {
-    pub action: RestoreAction,
+pub(crate) struct RestoreTask {
+    pub(crate) action: RestoreAction,
     /// Files and folders.
-    pub paths: Vec<PathBuf>,
+    pub(crate) paths: Vec<PathBuf>,
     /// The latest time of a backup or flush, as its digits down to the millisecond.
-    pub until: Option<u64>,
-    pub selection: Selection,
-    pub existing: Existing,
+    pub(crate) until: Option<u64>,
+    pub(crate) selection: Selection,
+    pub(crate) existing: Existing,
     /// The databases of the flush that is being undone. `--flush` leaves the others alone.
-    pub undone: Option<BTreeSet<u64>>,
-    pub is_periodic: bool,
-    pub is_partial: bool,
-    pub ignores_size: bool,
+    pub(crate) undone: Option<BTreeSet<u64>>,
+    pub(crate) is_periodic: bool,
+    pub(crate) is_partial: bool,
+    pub(crate) ignores_size: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RestoreAction {
+pub(crate) enum RestoreAction {
     List,
     Verify,
     Files,
@@ -39,7 +39,7 @@ pub enum RestoreAction {
 /// The options that restore only a part of the data, which `--flush` rules out.
 const PARTIAL: [&str; 5] = ["match", "from-database", "to-database", "prefix", "keep-existing"];
 
-pub fn command() -> clap::Command {
+pub(crate) fn command() -> clap::Command {
     let of_restoring = || ["snapshot", "at", "flush"].into_iter().chain(PARTIAL);
     let command = clap::Command::new("restore")
         .about("List or verify backups, or restore keys and functions into a running cluster")
@@ -123,7 +123,7 @@ fn time(text: &str) -> Result<u64, &'static str> {
     stamp.ok_or("expected a UTC time such as 2026-05-17T09:30")
 }
 
-pub fn task(matches: &ArgMatches) -> RestoreTask {
+pub(crate) fn task(matches: &ArgMatches) -> RestoreTask {
     let is = |name| matches.get_flag(name);
     let patterns = matches.get_many::<OsString>("match").into_iter().flatten();
     let bytes = |text: &OsString| text.as_encoded_bytes().to_vec();

@@ -15,7 +15,7 @@ use crate::cli::job::{Error, Result, count, random_id};
 use crate::node::overview::Info;
 use crate::shard::{self, Enrollment, Incarnation, Record, Request, Shard, SlotSet, View};
 
-pub fn run(console: &Console<'_>, links: &mut Links<'_>, names: &[String]) -> Result {
+pub(crate) fn run(console: &Console<'_>, links: &mut Links<'_>, names: &[String]) -> Result {
     let (picture, lost) = console.persist(|| find_lost(links, names))?;
     if lost.is_empty() {
         console.say("Nothing to remove.");

@@ -17,7 +17,7 @@ struct Newcomer<'a> {
     incarnation: Incarnation,
 }
 
-pub fn run(
+pub(crate) fn run(
     console: &Console<'_>,
     links: &mut Links<'_>,
     shards: &[NewShard],

@@ -87,14 +87,14 @@ fn mode_warning(command: &[String]) -> Option<&'static str> {
     })
 }
 
-pub fn read_stdin() -> Result<String> {
+pub(crate) fn read_stdin() -> Result<String> {
     let text = text_file::read_from(io::stdin(), SHARD_MESSAGE_BYTES_MAX as u64)
         .and_then(|bytes| String::from_utf8(bytes).map_err(io::Error::other))
         .map_err(|error| Error::Failed(format!("cannot read stdin: {error}")))?;
     Ok(text.strip_suffix('\n').unwrap_or(&text).to_owned())
 }
 
-pub fn run(console: &Console<'_>, links: &mut Links<'_>, command: &[String]) -> Result {
+pub(crate) fn run(console: &Console<'_>, links: &mut Links<'_>, command: &[String]) -> Result {
     let change = Change::of(command)?;
     let noun = if change.is_local { "node" } else { "shard" };
     let planned = console.persist(|| connect(links, change.is_local))?.len();

@@ -10,7 +10,12 @@ use crate::cli::job::links::Links;
 use crate::cli::job::{Error, Result};
 use crate::shard::SlotSet;
 
-pub fn run(console: &Console<'_>, links: &mut Links<'_>, database: u8, target: &str) -> Result {
+pub(crate) fn run(
+    console: &Console<'_>,
+    links: &mut Links<'_>,
+    database: u8,
+    target: &str,
+) -> Result {
     let (picture, layout) = survey(console, links, |_| Ok(Vec::new()))?;
     let Some(slot) = picture.databases().whole_slot(database) else {
         return Err(Error::Failed(format!(

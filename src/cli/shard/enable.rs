@@ -24,17 +24,17 @@ const HASH_TAGS: &str =
 const CLIENTS_SHOWN: usize = 10;
 
 /// A cluster that may become a shard.
-pub struct Candidate {
+pub(crate) struct Candidate {
     /// Its `raft_dbid`.
-    pub cluster: u128,
-    pub state: Option<Shard>,
+    pub(crate) cluster: u128,
+    pub(crate) state: Option<Shard>,
     info: Info,
     /// The `--shard` option of the node that was asked.
     configured_name: Option<String>,
 }
 
 impl Candidate {
-    pub fn read(node: &mut Node) -> Result<Self> {
+    pub(crate) fn read(node: &mut Node) -> Result<Self> {
         check_level(&node.info()?, &node.address)?;
         // After this read, the node's INFO includes every acknowledged write.
         let state = node.state()?;
@@ -45,13 +45,13 @@ impl Candidate {
     }
 
     /// The number of keys in some of the databases.
-    pub fn keys(&self, is_counted: impl Fn(u8) -> bool) -> u64 {
+    pub(crate) fn keys(&self, is_counted: impl Fn(u8) -> bool) -> u64 {
         let databases = (0..=u8::MAX).filter(|database| is_counted(*database));
         let keys = |database| part(self.info.text(&format!("db{database}")), "keys").parse().ok();
         databases.filter_map(keys).fold(0, u64::saturating_add)
     }
 
-    pub fn check_name(&self, name: &str, address: &str) -> Result {
+    pub(crate) fn check_name(&self, name: &str, address: &str) -> Result {
         match &self.configured_name {
             Some(other) if other != name => Err(Error::Failed(format!(
                 "{address} was started with --shard {other}; use that name, or change the option"
@@ -61,7 +61,7 @@ impl Candidate {
     }
 }
 
-pub fn check_level(info: &Info, address: &str) -> Result {
+pub(crate) fn check_level(info: &Info, address: &str) -> Result {
     let [level, highest] = ["raft_level", "raft_level_max"].map(|it| info.number(it).unwrap_or(1));
     let needed = u64::from(Level::LOWEST.number());
     if level >= needed {
@@ -79,7 +79,7 @@ pub fn check_level(info: &Info, address: &str) -> Result {
     })
 }
 
-pub fn run(
+pub(crate) fn run(
     console: &Console<'_>,
     links: &mut Links<'_>,
     name: &str,
@@ -175,7 +175,7 @@ fn check_databases(candidate: &Candidate, layout: Layout) -> Result {
 }
 
 /// Makes the cluster with these nodes a shard, unless it already is that one.
-pub fn enroll(
+pub(crate) fn enroll(
     console: &Console<'_>,
     links: &mut Links<'_>,
     addresses: &[String],

@@ -20,7 +20,7 @@ mod apply;
 mod databases;
 mod enable;
 mod mover;
-pub mod options;
+pub(crate) mod options;
 mod plan;
 mod rebalance;
 mod remove;
@@ -28,7 +28,7 @@ mod sizes;
 
 use self::options::{Goal, Task};
 use self::plan::Obstacle;
-pub use self::rebalance::{ranges, survey};
+pub(crate) use self::rebalance::{ranges, survey};
 use super::job::console::Console;
 use super::job::links::Links;
 use super::job::{Error, Job, Result};
@@ -39,7 +39,7 @@ impl From<Obstacle> for Error {
     }
 }
 
-pub fn run(job: &Job, task: &Task) -> Result {
+pub(crate) fn run(job: &Job, task: &Task) -> Result {
     // This comes before the signal handlers, so that Ctrl-C ends the read.
     let reads_stdin = matches!(task, Task::Apply { reads_stdin: true, .. });
     let input = reads_stdin.then(apply::read_stdin).transpose()?;

@@ -23,7 +23,7 @@ const BACKOFF: Duration = Duration::from_millis(250);
 const BACKOFF_MAX: Duration = Duration::from_secs(8);
 
 /// Part of the reason of a failure that a retry will not fix.
-pub const LACKS_MEMORY: &str = "the target shard lacks the memory";
+pub(crate) const LACKS_MEMORY: &str = "the target shard lacks the memory";
 
 /// Part of the refusal of a shard that is importing, which only the operator can end.
 const IS_IMPORTING: &str = "while this shard imports data";
@@ -59,7 +59,7 @@ struct Mover<'a, 'b> {
     clusters: BTreeMap<String, u128>,
 }
 
-pub fn run(console: &Console<'_>, links: &mut Links<'_>, plan: &Plan) -> Result {
+pub(crate) fn run(console: &Console<'_>, links: &mut Links<'_>, plan: &Plan) -> Result {
     let total = plan.slot_count();
     let tasks = plan.moves.iter().cloned().map(Task::new).collect();
     let mut mover = Mover { console, links, tasks, plan, total, clusters: BTreeMap::new() };
@@ -71,7 +71,7 @@ pub fn run(console: &Console<'_>, links: &mut Links<'_>, plan: &Plan) -> Result 
     outcome
 }
 
-pub fn describe_progress(console: &Console<'_>, moved: usize, total: usize) {
+pub(crate) fn describe_progress(console: &Console<'_>, moved: usize, total: usize) {
     console.say(format!("Stopped after {moved} of {total} slots. Each slot has one owner."));
 }
 

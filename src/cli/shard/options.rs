@@ -28,13 +28,13 @@ pub(crate) enum Task {
 
 /// What a plan evens out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Measure {
+pub(crate) enum Measure {
     Slots,
     Memory,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Goal {
+pub(crate) enum Goal {
     Enable(String),
     Add(Vec<NewShard>),
     Remove(Vec<String>),
@@ -43,16 +43,16 @@ pub enum Goal {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NewShard {
-    pub name: String,
+pub(crate) struct NewShard {
+    pub(crate) name: String,
     /// A node of the unsharded cluster that is to become the shard. `None` if it joins by itself.
-    pub address: Option<String>,
+    pub(crate) address: Option<String>,
 }
 
 const EXIT_STATUS: &str = "Exit status: 0 done, or nothing to do; 1 failed or not confirmed; 130 \
      interrupted. It is always safe to run the command again.";
 
-pub fn command() -> clap::Command {
+pub(crate) fn command() -> clap::Command {
     let names = || Arg::new("name").value_name("NAME").required(true).value_parser(name);
     let enable = subcommand(
         "enable",
@@ -152,7 +152,7 @@ fn subcommand(name: &'static str, about: &str, more: &str, examples: &[&str]) ->
 }
 
 /// The command that prints the help of a subcommand.
-pub fn help(subcommand: Option<&str>) -> &'static str {
+pub(crate) fn help(subcommand: Option<&str>) -> &'static str {
     match subcommand {
         Some("enable") => "mayfly shard enable --help",
         Some("add") => "mayfly shard add --help",
@@ -188,7 +188,7 @@ fn new_shard(text: &str) -> Result<NewShard, String> {
     }
 }
 
-pub fn task(subcommand: &str, matches: &ArgMatches) -> Task {
+pub(crate) fn task(subcommand: &str, matches: &ArgMatches) -> Task {
     let reach = |goal| match matches.get_flag("by-memory") {
         true => Task::Reach(goal, Measure::Memory),
         false => Task::Reach(goal, Measure::Slots),

@@ -18,13 +18,13 @@ const SLOTS_PER_REQUEST: u16 = 4096;
 /// A plan shows at most this many ranges of a set of slots.
 const RANGES_SHOWN: usize = 4;
 
-pub fn run(console: &Console<'_>, links: &mut Links<'_>, measure: Measure) -> Result {
+pub(crate) fn run(console: &Console<'_>, links: &mut Links<'_>, measure: Measure) -> Result {
     let (_, layout) = survey(console, links, |_| Ok(Vec::new()))?;
     even_out(console, links, &layout, measure)
 }
 
 /// Shows the plan for a layout, and runs it if the operator agrees.
-pub fn even_out(
+pub(crate) fn even_out(
     console: &Console<'_>,
     links: &mut Links<'_>,
     layout: &Layout,
@@ -49,7 +49,7 @@ pub fn even_out(
 }
 
 /// Runs a plan, and shows the result.
-pub fn finish(console: &Console<'_>, links: &mut Links<'_>, agreed: &Plan) -> Result {
+pub(crate) fn finish(console: &Console<'_>, links: &mut Links<'_>, agreed: &Plan) -> Result {
     mover::run(console, links, agreed)?;
     let (_, layout) = survey(console, links, |_| Ok(Vec::new()))?;
     if agreed.measure == Measure::Slots && !plan(&layout, &[]).is_empty() {
@@ -62,7 +62,7 @@ pub fn finish(console: &Console<'_>, links: &mut Links<'_>, agreed: &Plan) -> Re
 
 /// Waits for a consistent picture without migrations. `leaving` returns the shards that are to be
 /// removed, or an error if the picture does not suit the goal.
-pub fn survey(
+pub(crate) fn survey(
     console: &Console<'_>,
     links: &mut Links<'_>,
     leaving: impl Fn(&Picture) -> Result<Vec<String>>,
@@ -90,7 +90,7 @@ pub fn survey(
 }
 
 /// Queries all shards. Those that are down are part of the picture.
-pub fn read_all(links: &mut Links<'_>) -> Result<Picture> {
+pub(crate) fn read_all(links: &mut Links<'_>) -> Result<Picture> {
     let known = links.connected().into_iter().find_map(|name| links.state(&name).ok());
     let first = known.map_or_else(|| read_seed(links), Ok)?;
     let mut picture = Picture::default();
@@ -121,7 +121,7 @@ fn read_seed(links: &mut Links<'_>) -> Result<Shard> {
 }
 
 /// Fails if a target would refuse its slots.
-pub fn show_plan(console: &Console<'_>, links: &mut Links<'_>, plan: &Plan) -> Result {
+pub(crate) fn show_plan(console: &Console<'_>, links: &mut Links<'_>, plan: &Plan) -> Result {
     let mut rows = vec![["FROM", "TO", "SLOTS", "KEYS", "RANGES"].map(str::to_owned)];
     for Move { source, target, slots } in &plan.moves {
         let keys = console.persist(|| links.at(source, |node| count_keys(node, slots)))?;
@@ -147,7 +147,7 @@ fn whole_databases(node: &mut Node, slots: &SlotSet) -> Result<Vec<u64>> {
     Ok(all)
 }
 
-pub fn show_layout(console: &Console<'_>, layout: &Layout) {
+pub(crate) fn show_layout(console: &Console<'_>, layout: &Layout) {
     let mut rows = vec![["SHARD", "SLOTS", "RANGES"].map(str::to_owned)];
     rows.extend(layout.iter().map(|(name, it)| [name.clone(), it.len().to_string(), ranges(it)]));
     console.say(format!("Done. The cluster has {}:", count(layout.len(), "shard")));
@@ -161,7 +161,7 @@ pub fn show_layout(console: &Console<'_>, layout: &Layout) {
     ));
 }
 
-pub fn ranges(slots: &SlotSet) -> String {
+pub(crate) fn ranges(slots: &SlotSet) -> String {
     let shown: SlotSet = slots.ranges().take(RANGES_SHOWN).collect();
     match slots.ranges().skip(RANGES_SHOWN).count() {
         0 => shown.to_string(),

@@ -10,7 +10,7 @@ use crate::cli::job::links::Links;
 use crate::cli::job::{Error, Result};
 use crate::shard::Request;
 
-pub fn named(
+pub(crate) fn named(
     console: &Console<'_>,
     links: &mut Links<'_>,
     names: &[String],
@@ -24,7 +24,7 @@ pub fn named(
     })
 }
 
-pub fn all_except(
+pub(crate) fn all_except(
     console: &Console<'_>,
     links: &mut Links<'_>,
     names: &[String],
@@ -40,7 +40,7 @@ fn select(picture: &Picture, is_selected: impl Fn(&String) -> bool) -> Vec<Strin
     picture.members().map(|record| record.name.clone()).filter(is_selected).collect()
 }
 
-pub fn unknown(name: &str, picture: &Picture) -> Error {
+pub(crate) fn unknown(name: &str, picture: &Picture) -> Error {
     Error::Failed(format!("there is no shard '{name}' (shards: {})", members(picture)))
 }
 

@@ -13,15 +13,15 @@ use crate::engine::handlers::shard::sizes::Sizes;
 use crate::node::overview::Info;
 use crate::shard::decode;
 
-pub struct Plan {
-    pub moves: Vec<Move>,
-    pub measure: Measure,
+pub(crate) struct Plan {
+    pub(crate) moves: Vec<Move>,
+    pub(crate) measure: Measure,
     usage: Usage,
     forecasts: BTreeMap<String, Forecast>,
 }
 
 impl Plan {
-    pub fn new(layout: &Layout, leaving: &[String], measure: Measure, usage: Usage) -> Self {
+    pub(crate) fn new(layout: &Layout, leaving: &[String], measure: Measure, usage: Usage) -> Self {
         let mut moves = match measure {
             Measure::Slots => plan(layout, leaving),
             Measure::Memory => usage.plan(layout, leaving),
@@ -31,22 +31,22 @@ impl Plan {
         Self::of(layout, moves, measure, usage)
     }
 
-    pub fn of(layout: &Layout, moves: Vec<Move>, measure: Measure, usage: Usage) -> Self {
+    pub(crate) fn of(layout: &Layout, moves: Vec<Move>, measure: Measure, usage: Usage) -> Self {
         Self { forecasts: usage.forecasts(layout, &moves), moves, measure, usage }
     }
 
-    pub fn slot_count(&self) -> usize {
+    pub(crate) fn slot_count(&self) -> usize {
         self.moves.iter().map(|it| it.slots.len()).sum()
     }
 
     /// The most slots for the next migration of a move.
-    pub fn piece(&self, rest: &Move) -> usize {
+    pub(crate) fn piece(&self, rest: &Move) -> usize {
         let bytes = self.forecasts.get(&rest.target).map_or(u64::MAX, |it| it.piece);
         self.usage.slots_within(&rest.slots, bytes)
     }
 
     /// Shows how full the targets will be, and fails if one would refuse.
-    pub fn check(&self, console: &Console<'_>) -> Result {
+    pub(crate) fn check(&self, console: &Console<'_>) -> Result {
         for (name, &Forecast { capacity, data, needed, .. }) in &self.forecasts {
             let room = size(capacity);
             if needed > capacity {
@@ -71,7 +71,7 @@ impl Plan {
 }
 
 /// Scans all shards, except for those that are `leaving` and have no slots, which may be down.
-pub fn read(
+pub(crate) fn read(
     console: &Console<'_>,
     links: &mut Links<'_>,
     (layout, leaving): (&Layout, &[String]),
@@ -90,7 +90,7 @@ pub fn read(
 }
 
 /// Adds a cluster that is not a shard yet.
-pub fn read_newcomer(node: &mut Node, name: &str, usage: &mut Usage) -> Result {
+pub(crate) fn read_newcomer(node: &mut Node, name: &str, usage: &mut Usage) -> Result {
     let info = Info::parse(&node.text(&[b"INFO", b"memory"])?);
     let limit = |field| info.number(field).filter(|bytes| *bytes > 0);
     let ceiling = limit("mem_ceiling").or(limit("mem_limit")).ok_or_else(|| node.unexpected())?;

@@ -21,26 +21,26 @@ const SILENCE_MAX: Duration = Duration::from_secs(2);
 const HEADINGS: [&str; 9] =
     ["DB", "KEYS", "BYTES", "SHARE", "NO TTL", "IDLE", "SAVED", "SAVABLE", "PREFIX"];
 
-pub struct KeyPoller {
+pub(crate) struct KeyPoller {
     survey: Survey,
     poll: PrefixPoll,
 }
 
 impl KeyPoller {
-    pub fn new(target: &Target) -> Self {
+    pub(crate) fn new(target: &Target) -> Self {
         let survey = Survey::new(target.dial(), target.timeout).of_sections(PREFIX_SECTIONS);
         Self { survey, poll: PrefixPoll::default() }
     }
 
     /// What the nodes have found by now.
-    pub fn current(&mut self, shards: &Shards) -> Prefixes {
+    pub(crate) fn current(&mut self, shards: &Shards) -> Prefixes {
         let sources = shards.prefix_sources();
         let answers = self.survey.ask(&self.poll.addresses(&sources));
         self.poll.read(&sources, &answers)
     }
 
     /// Waits until each shard has a recent result, or none of its nodes can answer.
-    pub fn complete(&mut self, shards: &Shards) -> Prefixes {
+    pub(crate) fn complete(&mut self, shards: &Shards) -> Prefixes {
         let (began, mut may_speak) = (Instant::now(), io::stderr().is_terminal());
         loop {
             let prefixes = self.current(shards);
@@ -57,7 +57,7 @@ impl KeyPoller {
     }
 }
 
-pub fn text(shards: &Shards, prefixes: &Prefixes) -> String {
+pub(crate) fn text(shards: &Shards, prefixes: &Prefixes) -> String {
     let of_each = |lines: fn(&Overview) -> Vec<String>| {
         let all = match shards.own_name() {
             None => lines(&shards.own),

@@ -26,13 +26,13 @@ const WATCH_PAUSE: Duration = Duration::from_secs(1);
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Output {
-    pub json: bool,
-    pub watch: bool,
-    pub keys: bool,
+pub(crate) struct Output {
+    pub(crate) json: bool,
+    pub(crate) watch: bool,
+    pub(crate) keys: bool,
 }
 
-pub fn command() -> clap::Command {
+pub(crate) fn command() -> clap::Command {
     let command = clap::Command::new("status")
         .about("Show a cluster's members, leader, replication lag, versions, memory and warnings")
         .after_help(
@@ -49,12 +49,12 @@ pub fn command() -> clap::Command {
     target::with_options(command, "INFO")
 }
 
-pub fn output(matches: &ArgMatches) -> Output {
+pub(crate) fn output(matches: &ArgMatches) -> Output {
     let [json, watch, keys] = ["json", "watch", "keys"].map(|name| matches.get_flag(name));
     Output { json, watch, keys }
 }
 
-pub fn run(target: &Target, Output { json, watch, keys }: Output) -> ExitCode {
+pub(crate) fn run(target: &Target, Output { json, watch, keys }: Output) -> ExitCode {
     let (mut poller, mut key_poller) = (Poller::new(target), KeyPoller::new(target));
     let (before, after) = match watch && !json {
         true if io::stdout().is_terminal() => (CLEAR_SCREEN, ""),
@@ -90,7 +90,7 @@ pub fn run(target: &Target, Output { json, watch, keys }: Output) -> ExitCode {
     }
 }
 
-pub struct Poller<'a> {
+pub(crate) struct Poller<'a> {
     target: &'a Target,
     /// The members in the last overview, so that `--watch` keeps working after the initial nodes
     /// are gone.
@@ -101,7 +101,7 @@ pub struct Poller<'a> {
 }
 
 impl<'a> Poller<'a> {
-    pub fn new(target: &'a Target) -> Self {
+    pub(crate) fn new(target: &'a Target) -> Self {
         let dial = target.dial();
         Self {
             target,
@@ -112,7 +112,7 @@ impl<'a> Poller<'a> {
         }
     }
 
-    pub fn overview(&mut self) -> Result<Shards, String> {
+    pub(crate) fn overview(&mut self) -> Result<Shards, String> {
         let addresses = [&self.target.addresses[..], &self.learned].concat();
         let answers = self.seeds.ask(&addresses);
         let infos = addresses.iter().filter_map(|at| Some((at, answers[at].as_ref().ok()?)));

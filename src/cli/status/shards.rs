@@ -9,7 +9,7 @@ const SHARD_HEADINGS: [&str; 9] =
 const MIGRATION_HEADINGS: [&str; 7] =
     ["MOVING FROM", "TO", "STAGE", "SLOTS", "KEYS", "COPIED", "RANGES"];
 
-pub fn text(shards: &Shards, has_password: bool) -> String {
+pub(crate) fn text(shards: &Shards, has_password: bool) -> String {
     let (listed, migrations) = (shards.listed(), shards.migrations());
     let mut parts = vec![
         headline(shards, &listed),

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use crate::node::overview::{Member, Overview, Warning, age};
 
-pub const HEADINGS: [&str; 11] = [
+pub(crate) const HEADINGS: [&str; 11] = [
     "ID",
     "NODE",
     "ROLE",
@@ -20,16 +20,16 @@ pub const HEADINGS: [&str; 11] = [
 ];
 
 /// The columns from this one on hold numbers, and are aligned to the right.
-pub const FIRST_NUMBER: usize = 5;
+pub(crate) const FIRST_NUMBER: usize = 5;
 
-pub fn text(overview: &Overview, has_password: bool) -> String {
+pub(crate) fn text(overview: &Overview, has_password: bool) -> String {
     let summary = summary(overview, has_password);
     let members =
         columns(&HEADINGS, FIRST_NUMBER..HEADINGS.len(), overview.members.iter().map(row));
     [headline(overview), members, summary].join("\n") + &warnings(&overview.warnings())
 }
 
-pub fn warnings(warnings: &[Warning]) -> String {
+pub(crate) fn warnings(warnings: &[Warning]) -> String {
     let mut text = String::new();
     for warning in warnings {
         text += &format!("\n{}: {}\n  {}\n", warning.severity.name(), warning.text, warning.advice);
@@ -52,7 +52,7 @@ fn headline(overview: &Overview) -> String {
 }
 
 /// A table whose columns in `numbers` are aligned to the right. A missing cell is shown as a dash.
-pub fn columns(
+pub(crate) fn columns(
     headings: &[&str],
     numbers: Range<usize>,
     rows: impl Iterator<Item = Vec<Option<String>>>,
@@ -76,7 +76,7 @@ pub fn columns(
     lines.map(|cells| cells.join("  ") + "\n").collect()
 }
 
-pub fn row(member: &Member) -> Vec<Option<String>> {
+pub(crate) fn row(member: &Member) -> Vec<Option<String>> {
     let node = match member.name() {
         name if member.address.starts_with(name) => member.address.clone(),
         name => format!("{name} ({})", member.address),
@@ -129,13 +129,13 @@ fn cluster_age(Overview { view, .. }: &Overview) -> Option<String> {
 }
 
 /// How to send the server commands that advice mentions.
-pub fn call_command(overview: &Overview) -> Option<String> {
+pub(crate) fn call_command(overview: &Overview) -> Option<String> {
     (!overview.warnings().is_empty())
         .then(|| overview.tool("call", overview.asked_at(), &["COMMAND"]))
 }
 
 /// One line for each fact that is known. Further lines of a fact are indented.
-pub fn facts(facts: &[(&str, Option<String>)], has_password: bool) -> String {
+pub(crate) fn facts(facts: &[(&str, Option<String>)], has_password: bool) -> String {
     let password = has_password.then(|| "export it as REDISCLI_AUTH for these commands".to_owned());
     let mut text = String::new();
     for (name, value) in facts.iter().chain([&("Password:", password)]) {
@@ -163,7 +163,7 @@ fn memory_needed(overview: &Overview) -> Option<String> {
     Some(format!("{} on each node (data {}, log {}, buffers {})", total?, data?, log?, buffers?))
 }
 
-pub fn size(bytes: u64) -> String {
+pub(crate) fn size(bytes: u64) -> String {
     match bytes.div_ceil(1 << 20) {
         megabytes @ ..1024 => format!("{megabytes}M"),
         megabytes => format!("{:.1}G", megabytes as f64 / 1024.0),

@@ -8,7 +8,7 @@ use crate::node::shared::contact::login::user_name;
 
 /// The command line comes first, then the file, and then `fallback`. Returns the node's settings
 /// with that login, and the password unless the file has supplied it.
-pub fn choose(
+pub(crate) fn choose(
     file: &Settings,
     user: Option<&str>,
     password: Option<String>,

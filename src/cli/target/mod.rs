@@ -3,7 +3,7 @@
 mod login;
 #[cfg(test)]
 mod tests;
-pub mod url;
+pub(crate) mod url;
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -29,27 +29,27 @@ const ADDRESSES: [&str; 3] = ["nodes", "address", "uri"];
 const TLS_VALUES: [&str; 5] = ["cacert", "cacertdir", "cert", "key", "sni"];
 
 #[derive(Clone, Debug)]
-pub struct Target {
+pub(crate) struct Target {
     /// Client addresses. Invariant: not empty.
-    pub addresses: Vec<String>,
+    pub(crate) addresses: Vec<String>,
     /// The other nodes that `--config` lists, unless the command line names a node.
-    pub peers: Vec<String>,
+    pub(crate) peers: Vec<String>,
     /// Empty for the default user.
-    pub user: String,
+    pub(crate) user: String,
     /// Empty if none is needed, or `--config` supplies it.
-    pub password: String,
-    pub tls: Option<Dialler>,
+    pub(crate) password: String,
+    pub(crate) tls: Option<Dialler>,
     /// The settings from `--config`, which replace the login and `tls`.
-    pub node_settings: Option<Tunables>,
+    pub(crate) node_settings: Option<Tunables>,
     /// The database of a URL, or 0.
-    pub database: u64,
-    pub timeout: Duration,
+    pub(crate) database: u64,
+    pub(crate) timeout: Duration,
     /// The options that a suggested command needs besides the address and the password.
-    pub cli_options: Vec<String>,
+    pub(crate) cli_options: Vec<String>,
 }
 
 /// Adds the connection options to a tool that runs these server `commands`.
-pub fn with_options(tool: clap::Command, commands: &str) -> clap::Command {
+pub(crate) fn with_options(tool: clap::Command, commands: &str) -> clap::Command {
     let places = [
         addresses("address").long("address").action(ArgAction::Append),
         option("uri", "url")
@@ -106,7 +106,7 @@ pub fn with_options(tool: clap::Command, commands: &str) -> clap::Command {
 }
 
 /// The same as `--address`, for a tool that has no other positional arguments.
-pub fn positional() -> Arg {
+pub(crate) fn positional() -> Arg {
     addresses("nodes").num_args(1..).conflicts_with("uri")
 }
 
@@ -127,7 +127,7 @@ fn host(text: &str) -> Result<String, &'static str> {
 
 impl Target {
     /// Reads the options, and the files that they name.
-    pub fn read(matches: &ArgMatches) -> Result<Self, Invalid> {
+    pub(crate) fn read(matches: &ArgMatches) -> Result<Self, Invalid> {
         let text = |name: &str| matches.get_one::<String>(name).cloned();
         let ids = matches.ids().map(clap::Id::as_str).filter(|id| ADDRESSES.contains(id));
         let lists = ids.filter_map(|id| matches.get_many::<Vec<Endpoint>>(id)).flatten();
@@ -178,7 +178,7 @@ impl Target {
 
     /// Switches to the [`Self::peers`] if the node of `--config` is down. Only for work that means
     /// the same on every node of the cluster.
-    pub fn or_peers(mut self) -> Self {
+    pub(crate) fn or_peers(mut self) -> Self {
         use Unreachable::{Absent, Name, Other, Silent};
         if self.peers.is_empty() {
             return self;
@@ -196,7 +196,7 @@ impl Target {
     }
 
     /// Connects to any node of the cluster, to deal with its shard alone.
-    pub fn connect(&self, address: &str) -> Result<Client, Unreachable> {
+    pub(crate) fn connect(&self, address: &str) -> Result<Client, Unreachable> {
         let mut client = self.open(address)?;
         // A failed AUTH is ignored: the next reply shows whether it matters.
         self.log_in(&mut client)?;
@@ -204,7 +204,7 @@ impl Target {
     }
 
     /// Connects without logging in: as a peer with `--config`, and otherwise as a client.
-    pub fn open(&self, address: &str) -> Result<Client, Unreachable> {
+    pub(crate) fn open(&self, address: &str) -> Result<Client, Unreachable> {
         let Some(Tunables { locks, .. }) = &self.node_settings else {
             return Ok(dial(address, self.tls.as_ref(), self.timeout)?.reserved());
         };
@@ -213,7 +213,7 @@ impl Target {
     }
 
     /// Returns the reply to AUTH, if there is a login.
-    pub fn log_in(&self, client: &mut Client) -> Result<Option<Reply>, Unreachable> {
+    pub(crate) fn log_in(&self, client: &mut Client) -> Result<Option<Reply>, Unreachable> {
         let (user, password) = (self.user.clone(), self.password.clone());
         let login = match &self.node_settings {
             Some(settings) => Credentials::of(settings),
@@ -223,7 +223,7 @@ impl Target {
     }
 
     /// [`Self::connect`], for a survey's threads.
-    pub fn dial(&self) -> Dial {
+    pub(crate) fn dial(&self) -> Dial {
         let target = self.clone();
         Arc::new(move |address| target.connect(address))
     }

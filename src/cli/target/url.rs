@@ -7,32 +7,32 @@ pub(crate) use crate::client::url::split_scheme;
 use crate::config::HostPort;
 
 #[derive(Clone, Debug)]
-pub struct Url {
-    pub address: HostPort,
-    pub options: UrlOptions,
+pub(crate) struct Url {
+    pub(crate) address: HostPort,
+    pub(crate) options: UrlOptions,
 }
 
 /// What a URL says besides the address.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct UrlOptions {
-    pub user: Option<String>,
-    pub password: Option<String>,
-    pub uses_tls: bool,
-    pub database: u64,
+pub(crate) struct UrlOptions {
+    pub(crate) user: Option<String>,
+    pub(crate) password: Option<String>,
+    pub(crate) uses_tls: bool,
+    pub(crate) database: u64,
 }
 
 #[derive(Clone, Debug)]
-pub enum Endpoint {
+pub(crate) enum Endpoint {
     Address(HostPort),
     Url(Url),
 }
 
-pub fn is_url(text: &str) -> bool {
+pub(crate) fn is_url(text: &str) -> bool {
     text.contains("://")
 }
 
 impl Url {
-    pub fn parse(text: &str) -> Result<Self, &'static str> {
+    pub(crate) fn parse(text: &str) -> Result<Self, &'static str> {
         let url = url::Url::parse(text).map_err(|it| it.0)?;
         let database = url.database().map_err(|it| it.0)?;
         let url::Url { host, port, user, password, uses_tls, .. } = url;
@@ -44,7 +44,7 @@ impl Url {
 
 impl Endpoint {
     /// Parses a comma-separated list. A comma in a password is not a separator.
-    pub fn parse_list(text: &str) -> Result<Vec<Self>, &'static str> {
+    pub(crate) fn parse_list(text: &str) -> Result<Vec<Self>, &'static str> {
         let is_in_login = |at: usize| text[at..].split("://").take(1).any(|it| it.contains('@'));
         let commas = text.match_indices(',').map(|it| it.0).filter(|at| !is_in_login(*at));
         let (mut all, mut start) = (Vec::new(), 0);
@@ -58,14 +58,14 @@ impl Endpoint {
         Ok(all)
     }
 
-    pub fn address(&self) -> &HostPort {
+    pub(crate) fn address(&self) -> &HostPort {
         let (Self::Address(address) | Self::Url(Url { address, .. })) = self;
         address
     }
 }
 
 /// A tool connects to all nodes in the same way, so its URLs must agree.
-pub fn common_options(endpoints: &[&Endpoint]) -> Result<UrlOptions, &'static str> {
+pub(crate) fn common_options(endpoints: &[&Endpoint]) -> Result<UrlOptions, &'static str> {
     let mut all = endpoints.iter().filter_map(|it| match it {
         Endpoint::Url(url) => Some(&url.options),
         Endpoint::Address(_) => None,

@@ -7,7 +7,7 @@ use std::hash::{Hash, Hasher};
 use std::ops::Deref;
 
 /// Most keys are shorter than this, and so cost no allocation and no second cache miss.
-pub const INLINE_MAX: usize = 22;
+pub(crate) const INLINE_MAX: usize = 22;
 
 const _: () = assert!(size_of::<SmallBytes>() == 24);
 
@@ -45,7 +45,7 @@ impl SmallBytes {
         }
     }
 
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         match &self.0 {
             Repr::Inline { .. } => 0,
             Repr::Heap(bytes) => bytes.len(),
@@ -56,7 +56,7 @@ impl SmallBytes {
 /// Equivalent to `one == other`, but avoids a function call for short strings by comparing their
 /// overlapping first and last bytes.
 #[inline(always)]
-pub fn are_same(one: &[u8], other: &[u8]) -> bool {
+pub(crate) fn are_same(one: &[u8], other: &[u8]) -> bool {
     #[inline(always)]
     fn have_same_ends<const N: usize>(one: &[u8], other: &[u8]) -> bool {
         let last = one.len() - N;
@@ -165,7 +165,7 @@ impl fmt::Debug for SmallBytes {
 
 /// Whether an argument equals this keyword, ignoring case. Precondition: `word` is in upper case.
 #[inline]
-pub fn is_word(argument: &[u8], word: &str) -> bool {
+pub(crate) fn is_word(argument: &[u8], word: &str) -> bool {
     argument.eq_ignore_ascii_case(word.as_bytes())
 }
 

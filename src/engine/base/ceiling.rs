@@ -13,12 +13,12 @@ use crate::numbers::MemberId;
 
 /// A voter's memory limit and memory pressure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct MemoryReport {
-    pub limit_bytes: u64,
+pub(crate) struct MemoryReport {
+    pub(crate) limit_bytes: u64,
     /// The process is close to its limit, regardless of the accounted data size.
-    pub is_short: bool,
+    pub(crate) is_short: bool,
     /// The size to which a cache must shrink for the process to stay within its limit.
-    pub data_cap: Option<u64>,
+    pub(crate) data_cap: Option<u64>,
 }
 
 impl MemoryReport {
@@ -32,7 +32,7 @@ impl MemoryReport {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Ceiling {
+pub(crate) struct Ceiling {
     reports: BTreeMap<MemberId, MemoryReport>,
     /// The worst value of each field. `None` if there are no reports.
     worst: Option<MemoryReport>,
@@ -41,11 +41,11 @@ pub struct Ceiling {
 }
 
 impl Ceiling {
-    pub fn reports(&self) -> &BTreeMap<MemberId, MemoryReport> {
+    pub(crate) fn reports(&self) -> &BTreeMap<MemberId, MemoryReport> {
         &self.reports
     }
 
-    pub fn from_reports(reports: BTreeMap<MemberId, MemoryReport>) -> Self {
+    pub(crate) fn from_reports(reports: BTreeMap<MemberId, MemoryReport>) -> Self {
         let worst = reports.values().copied().reduce(|one, other| MemoryReport {
             limit_bytes: one.limit_bytes.min(other.limit_bytes),
             is_short: one.is_short || other.is_short,
@@ -54,11 +54,11 @@ impl Ceiling {
         Self { reports, worst, deduction: 0 }
     }
 
-    pub fn bytes(&self) -> Option<u64> {
+    pub(crate) fn bytes(&self) -> Option<u64> {
         self.worst.map(|worst| worst.limit_bytes)
     }
 
-    pub fn is_any_voter_short(&self) -> bool {
+    pub(crate) fn is_any_voter_short(&self) -> bool {
         self.worst.is_some_and(|worst| worst.is_short)
     }
 
@@ -74,7 +74,7 @@ impl Ceiling {
     }
 
     /// The accounted data size from which budgets are derived.
-    pub fn data_bytes_max(&self) -> usize {
+    pub(crate) fn data_bytes_max(&self) -> usize {
         let Some(bytes) = self.bytes() else { return usize::MAX };
         ((bytes - reserve(bytes)) as usize).saturating_sub(self.deduction)
     }
@@ -86,7 +86,7 @@ impl Ceiling {
     }
 
     /// The smallest size to which a voter has asked a cache to shrink.
-    pub fn data_cap(&self) -> usize {
+    pub(crate) fn data_cap(&self) -> usize {
         self.worst.and_then(|worst| worst.data_cap).map_or(usize::MAX, |bytes| bytes as usize)
     }
 
@@ -105,7 +105,7 @@ impl Ceiling {
     }
 
     /// How far a cache may exceed `bound` while eviction catches up.
-    pub fn cache_slack(&self, bound: usize) -> usize {
+    pub(crate) fn cache_slack(&self, bound: usize) -> usize {
         let reserve = self.bytes().map_or(usize::MAX, |limit| reserve(limit) as usize);
         let affordable = if self.is_any_voter_short() { reserve / 8 } else { reserve };
         (EVICTION_SLACK_BYTES + bound / EVICTION_SLACK_SHARE).min(affordable)
@@ -114,7 +114,7 @@ impl Ceiling {
     /// Bytes that one command may allocate in a cache, which runs writes even while a voter is
     /// short of memory. All that is left there is its reserve, whatever the size of the data.
     #[inline]
-    pub fn cache_headroom(&self, data_bytes: usize) -> usize {
+    pub(crate) fn cache_headroom(&self, data_bytes: usize) -> usize {
         let short = self.worst.filter(|worst| worst.is_short);
         let left = short.map_or(usize::MAX, |worst| reserve(worst.limit_bytes) as usize / 2);
         self.headroom(data_bytes).min(left.max(HEADROOM_BYTES_MIN))
@@ -139,7 +139,7 @@ impl Ceiling {
     /// overhead, so the result never drops below a fraction of the space left under
     /// [`Ceiling::data_bytes_max`].
     #[inline]
-    pub fn headroom(&self, data_bytes: usize) -> usize {
+    pub(crate) fn headroom(&self, data_bytes: usize) -> usize {
         let Some(bytes) = self.bytes() else { return usize::MAX };
         let unused = self.data_bytes_max().saturating_sub(data_bytes);
         let overhead = reserve(bytes).max(NODE_BYTES + 2 * RING_BYTES) as usize + data_bytes / 4;
@@ -148,7 +148,7 @@ impl Ceiling {
 }
 
 /// The memory that a node with this limit keeps free.
-pub fn reserve(limit_bytes: u64) -> u64 {
+pub(crate) fn reserve(limit_bytes: u64) -> u64 {
     Pools::of(limit_bytes).margin()
 }
 

@@ -21,13 +21,13 @@ impl StoredDeadline {
 
     /// The inverse of [`StoredDeadline::bits`].
     #[inline]
-    pub fn from_bits(bits: u64) -> Self {
+    pub(crate) fn from_bits(bits: u64) -> Self {
         Self::new(bits & !ABSOLUTE, bits & ABSOLUTE != 0)
     }
 
     /// The form in snapshots and migrations.
     #[inline]
-    pub fn bits(self) -> u64 {
+    pub(crate) fn bits(self) -> u64 {
         self.0
     }
 
@@ -38,13 +38,13 @@ impl StoredDeadline {
     }
 
     #[inline(always)]
-    pub fn is_absolute(self) -> bool {
+    pub(crate) fn is_absolute(self) -> bool {
         self.0 & ABSOLUTE != 0
     }
 
     /// An absolute deadline keeps its time when the cluster clock steps, and a TTL its length.
     #[inline]
-    pub fn after(self, step: Skew) -> Self {
+    pub(crate) fn after(self, step: Skew) -> Self {
         if self.is_absolute() { self } else { Self(step.translate(self.0)) }
     }
 }

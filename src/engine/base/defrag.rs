@@ -28,44 +28,44 @@ const BLOCK_BYTES_MAX: usize = 512 << 10;
 const COPIED_BYTES_PER_UNIT: usize = 256;
 
 /// One bounded step of defragmentation.
-pub struct Defrag<'a> {
+pub(crate) struct Defrag<'a> {
     is_sparse: &'a dyn Fn(usize, usize) -> bool,
     budget: usize,
     /// Blocks that were moved.
-    pub hits: u64,
+    pub(crate) hits: u64,
     /// Blocks that were looked at and left in place.
-    pub misses: u64,
+    pub(crate) misses: u64,
     /// Keys of which at least one block was moved. See [`Defrag::key`].
-    pub key_hits: u64,
+    pub(crate) key_hits: u64,
     /// Keys of which no block was moved.
-    pub key_misses: u64,
+    pub(crate) key_misses: u64,
 }
 
 impl<'a> Defrag<'a> {
     /// `is_sparse` receives an address inside a block and its size, and says whether to move it.
-    pub fn new(is_sparse: &'a dyn Fn(usize, usize) -> bool, budget: usize) -> Self {
+    pub(crate) fn new(is_sparse: &'a dyn Fn(usize, usize) -> bool, budget: usize) -> Self {
         Self { is_sparse, budget, hits: 0, misses: 0, key_hits: 0, key_misses: 0 }
     }
 
     /// Moves every block that it is shown, for tests.
     #[cfg(test)]
-    pub fn moving_all(budget: usize) -> Self {
+    pub(crate) fn moving_all(budget: usize) -> Self {
         Self::new(&|_, _| true, budget)
     }
 
-    pub fn is_spent(&self) -> bool {
+    pub(crate) fn is_spent(&self) -> bool {
         self.budget == 0
     }
 
     /// Charges for work other than looking at blocks. A unit is about one cache miss.
-    pub fn spend(&mut self, units: usize) {
+    pub(crate) fn spend(&mut self, units: usize) {
         self.budget = self.budget.saturating_sub(units);
     }
 
     /// Whether the caller should reallocate the block of `bytes` bytes that contains `inside`. For
     /// containers without a method here, such as hash tables: pass any element. The new block must
     /// be allocated before the old one is freed.
-    pub fn should_move<T: ?Sized>(&mut self, inside: *const T, bytes: usize) -> bool {
+    pub(crate) fn should_move<T: ?Sized>(&mut self, inside: *const T, bytes: usize) -> bool {
         self.spend(1);
         if bytes == 0 {
             return false;
@@ -81,7 +81,7 @@ impl<'a> Defrag<'a> {
     }
 
     /// Moves the vector's buffer, but not blocks that its elements own. Keeps the capacity.
-    pub fn vec<T>(&mut self, vec: &mut Vec<T>) {
+    pub(crate) fn vec<T>(&mut self, vec: &mut Vec<T>) {
         if self.should_move(vec.as_ptr(), vec.capacity() * size_of::<T>()) {
             let mut moved = Vec::with_capacity(vec.capacity());
             moved.append(vec);
@@ -90,7 +90,7 @@ impl<'a> Defrag<'a> {
     }
 
     /// Like [`Defrag::vec`].
-    pub fn deque<T>(&mut self, deque: &mut VecDeque<T>) {
+    pub(crate) fn deque<T>(&mut self, deque: &mut VecDeque<T>) {
         let Some(front) = deque.front() else { return };
         if self.should_move(front, deque.capacity() * size_of::<T>()) {
             let mut moved = VecDeque::with_capacity(deque.capacity());
@@ -100,33 +100,33 @@ impl<'a> Defrag<'a> {
     }
 
     /// Like [`Defrag::vec`].
-    pub fn slice<T>(&mut self, slice: &mut Box<[T]>) {
+    pub(crate) fn slice<T>(&mut self, slice: &mut Box<[T]>) {
         let mut vec = mem::take(slice).into_vec();
         self.vec(&mut vec);
         *slice = vec.into_boxed_slice();
     }
 
     /// Moves the box, but not blocks that its content owns.
-    pub fn boxed<T: Default>(&mut self, boxed: &mut Box<T>) {
+    pub(crate) fn boxed<T: Default>(&mut self, boxed: &mut Box<T>) {
         self.boxed_with(boxed, T::default);
     }
 
     /// Like [`Defrag::boxed`]. `filler` makes a cheap value to drop with the old box.
     #[expect(clippy::replace_box, reason = "the point is to get a new allocation")]
-    pub fn boxed_with<T>(&mut self, boxed: &mut Box<T>, filler: impl FnOnce() -> T) {
+    pub(crate) fn boxed_with<T>(&mut self, boxed: &mut Box<T>, filler: impl FnOnce() -> T) {
         if self.should_move(&raw const **boxed, size_of::<T>()) {
             *boxed = Box::new(mem::replace(&mut **boxed, filler()));
         }
     }
 
-    pub fn bytes(&mut self, bytes: &mut SmallBytes) {
+    pub(crate) fn bytes(&mut self, bytes: &mut SmallBytes) {
         if self.should_move(bytes.as_ptr(), bytes.heap_bytes()) {
             *bytes = bytes.clone();
         }
     }
 
     /// Gives the bytes a buffer of their own. The old one is freed when its last user drops it.
-    pub fn shared(&mut self, bytes: &mut SharedBytes) {
+    pub(crate) fn shared(&mut self, bytes: &mut SharedBytes) {
         if self.should_move(bytes.as_ptr(), bytes.buffer_bytes()) {
             *bytes = bytes.to_vec().into();
         }
@@ -134,7 +134,7 @@ impl<'a> Defrag<'a> {
 
     /// Calls `visit` with the indexes from `*cursor` up to `len` until the budget is spent, and
     /// advances the cursor. Returns true at the end.
-    pub fn walk(
+    pub(crate) fn walk(
         &mut self,
         cursor: &mut usize,
         len: usize,
@@ -152,7 +152,7 @@ impl<'a> Defrag<'a> {
     }
 
     /// Runs `visit` on the blocks of one key, and counts the key as a hit or a miss.
-    pub fn key<R>(&mut self, visit: impl FnOnce(&mut Self) -> R) -> R {
+    pub(crate) fn key<R>(&mut self, visit: impl FnOnce(&mut Self) -> R) -> R {
         let hits = self.hits;
         let result = visit(self);
         *(if self.hits > hits { &mut self.key_hits } else { &mut self.key_misses }) += 1;

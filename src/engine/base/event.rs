@@ -9,7 +9,7 @@ bitflags! {
     /// The flags of `notify-keyspace-events`: which event classes to publish, and on which
     /// channels.
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-    pub struct EventClasses: u32 {
+    pub(crate) struct EventClasses: u32 {
         /// Publish on channels named after the key.
         const KEYSPACE = 1;
         /// Publish on channels named after the event.
@@ -78,7 +78,7 @@ pub struct UnknownClass;
 
 impl EventClasses {
     /// The classes that `A` stands for. Redis 8.8 includes arrays, but digests cover these bits.
-    pub const ALL: Self = Self::GENERIC
+    pub(crate) const ALL: Self = Self::GENERIC
         .union(Self::STRING)
         .union(Self::LIST)
         .union(Self::SET)
@@ -100,7 +100,7 @@ impl EventClasses {
     }
 
     /// Parses class letters in any order, as CONFIG SET does.
-    pub fn parse(text: &[u8]) -> Result<Self, UnknownClass> {
+    pub(crate) fn parse(text: &[u8]) -> Result<Self, UnknownClass> {
         let class = |letter: &u8| match letter {
             b'A' => Ok(Self::ALL),
             _ => {
@@ -112,7 +112,7 @@ impl EventClasses {
 
     /// The letters as shown by CONFIG GET. Unlike Redis, this keeps `a`, `n`, `o` and `c` when `A`
     /// is set, since omitting them would lose those flags.
-    pub fn text(self) -> String {
+    pub(crate) fn text(self) -> String {
         let has_all = self.contains(Self::ALL);
         let is_shown =
             |class: Self| self.contains(class) && !(has_all && Self::ALL.contains(class));
@@ -122,7 +122,7 @@ impl EventClasses {
     }
 
     /// The classes that are actually published: none unless some channels are enabled.
-    pub fn told(self) -> Self {
+    pub(crate) fn told(self) -> Self {
         let channels = Self::KEYSPACE | Self::KEYEVENT | Self::SUBKEY_CHANNELS;
         if self.intersects(channels) { self.difference(channels) } else { Self::empty() }
     }
@@ -130,17 +130,17 @@ impl EventClasses {
 
 /// A keyspace event.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Event {
-    pub class: EventClasses,
-    pub name: &'static str,
-    pub database: u8,
-    pub key: SmallBytes,
-    pub subkeys: Subkeys,
+pub(crate) struct Event {
+    pub(crate) class: EventClasses,
+    pub(crate) name: &'static str,
+    pub(crate) database: u8,
+    pub(crate) key: SmallBytes,
+    pub(crate) subkeys: Subkeys,
 }
 
 /// The hash fields that an event is about. They are collected only for subkey channels.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Subkeys {
+pub(crate) enum Subkeys {
     #[default]
     None,
     Some(Vec<SmallBytes>),

@@ -20,7 +20,7 @@ const FIRST_BOUND: u64 = 1024;
 
 /// A distribution of durations in nanoseconds.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Histogram {
+pub(crate) struct Histogram {
     counts: Box<[u64]>,
     total: u64,
 }
@@ -66,16 +66,16 @@ fn bound_of(bucket: usize) -> u64 {
 
 impl Histogram {
     #[inline]
-    pub fn record(&mut self, nanos: u64, count: u64) {
+    pub(crate) fn record(&mut self, nanos: u64, count: u64) {
         self.counts[bucket_of(nanos)] += count;
         self.total += count;
     }
 
-    pub fn total(&self) -> u64 {
+    pub(crate) fn total(&self) -> u64 {
         self.total
     }
 
-    pub fn add(&mut self, other: &Self) {
+    pub(crate) fn add(&mut self, other: &Self) {
         for (count, other) in self.counts.iter_mut().zip(&other.counts) {
             *count += other;
         }
@@ -83,7 +83,7 @@ impl Histogram {
     }
 
     /// The given percentile in nanoseconds, or 0 if the histogram is empty.
-    pub fn percentile(&self, percent: f64) -> u64 {
+    pub(crate) fn percentile(&self, percent: f64) -> u64 {
         let wanted = (percent / 100.0 * self.total as f64).ceil().max(1.0) as u64;
         let mut seen = 0;
         for (bucket, count) in self.counts.iter().enumerate() {
@@ -97,7 +97,7 @@ impl Histogram {
 
     /// Cumulative counts at doubling bounds, as (microseconds, count), for LATENCY HISTOGRAM. Omits
     /// bounds at which the count does not grow.
-    pub fn cumulative(&self) -> Vec<(u64, u64)> {
+    pub(crate) fn cumulative(&self) -> Vec<(u64, u64)> {
         let mut found: Vec<(u64, u64)> = Vec::new();
         let (mut seen, mut buckets) = (0, self.counts.iter().enumerate().peekable());
         let mut bound = FIRST_BOUND;

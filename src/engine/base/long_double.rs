@@ -23,7 +23,7 @@ const FRACTION_DIGITS: usize = 17;
 
 /// `mantissa * 2^exponent`. Invariant: the mantissa is 0 or has its top bit set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LongDouble {
+pub(crate) struct LongDouble {
     is_negative: bool,
     is_infinite: bool,
     mantissa: u64,
@@ -31,14 +31,15 @@ pub struct LongDouble {
 }
 
 impl LongDouble {
-    pub const ZERO: Self =
+    pub(crate) const ZERO: Self =
         Self { is_negative: false, is_infinite: false, mantissa: 0, exponent: 0 };
 
     /// The largest finite number.
-    pub const MAX: Self = Self { mantissa: u64::MAX, exponent: EXPONENT_END - 64, ..Self::ZERO };
+    pub(crate) const MAX: Self =
+        Self { mantissa: u64::MAX, exponent: EXPONENT_END - 64, ..Self::ZERO };
 
     /// The negation. There is no negative zero.
-    pub const fn negated(self) -> Self {
+    pub(crate) const fn negated(self) -> Self {
         Self { is_negative: !self.is_negative && !self.is_zero(), ..self }
     }
 
@@ -46,13 +47,13 @@ impl LongDouble {
         self.mantissa == 0 && !self.is_infinite
     }
 
-    pub fn is_infinite(&self) -> bool {
+    pub(crate) fn is_infinite(&self) -> bool {
         self.is_infinite
     }
 
     /// Parses a decimal or hexadecimal number or an infinity, with no surrounding text. Returns
     /// `None` for anything else, for NaN, and on overflow or underflow.
-    pub fn parse(text: &[u8]) -> Option<Self> {
+    pub(crate) fn parse(text: &[u8]) -> Option<Self> {
         if text.len() > TEXT_LEN_MAX {
             return None;
         }
@@ -132,7 +133,7 @@ impl LongDouble {
     }
 
     /// The sum, or `None` when it is not a finite number.
-    pub fn finite_sum(&self, other: &Self) -> Option<Self> {
+    pub(crate) fn finite_sum(&self, other: &Self) -> Option<Self> {
         if self.is_infinite || other.is_infinite {
             return None;
         }

@@ -4,7 +4,7 @@ use super::error::CommandError;
 
 /// Parses a 64-bit signed integer in canonical form: no `+`, leading zeros or spaces.
 #[inline]
-pub fn parse_integer(bytes: &[u8]) -> Option<i64> {
+pub(crate) fn parse_integer(bytes: &[u8]) -> Option<i64> {
     let (negative, digits) = match bytes {
         [b'-', rest @ ..] => (true, rest),
         _ => (false, bytes),
@@ -26,13 +26,13 @@ pub fn parse_integer(bytes: &[u8]) -> Option<i64> {
 }
 
 /// Like [`parse_integer`], but fails with the usual command error.
-pub fn integer(bytes: &[u8]) -> Result<i64, CommandError> {
+pub(crate) fn integer(bytes: &[u8]) -> Result<i64, CommandError> {
     parse_integer(bytes).ok_or(CommandError::NotInteger)
 }
 
 /// Parses a double as Redis does: decimal, hexadecimal or infinity, with no surrounding text.
 /// Rejects NaN, overflow and underflow.
-pub fn parse_float(bytes: &[u8]) -> Option<f64> {
+pub(crate) fn parse_float(bytes: &[u8]) -> Option<f64> {
     // Most scores are counts or timestamps. A double holds any integer of 15 digits exactly.
     if (1..=15).contains(&bytes.len()) && bytes.iter().all(u8::is_ascii_digit) {
         return Some(bytes.iter().fold(0, |sum, digit| sum * 10 + i64::from(digit - b'0')) as f64);
@@ -55,7 +55,7 @@ pub fn parse_float(bytes: &[u8]) -> Option<f64> {
 }
 
 /// Like [`parse_float`], but fails with the usual command error.
-pub fn float(bytes: &[u8]) -> Result<f64, CommandError> {
+pub(crate) fn float(bytes: &[u8]) -> Result<f64, CommandError> {
     parse_float(bytes).ok_or(CommandError::NotFloat)
 }
 
@@ -80,7 +80,7 @@ fn parse_hexadecimal(bytes: &[u8]) -> Option<f64> {
 
 /// Formats a double like Redis 7.2. Integers that fit in 63 bits are printed in full. Other values
 /// use the shortest digits that round-trip, with an exponent if that is shorter.
-pub fn format_double(out: &mut Vec<u8>, value: f64) {
+pub(crate) fn format_double(out: &mut Vec<u8>, value: f64) {
     if value.is_nan() {
         return out.extend_from_slice(b"nan");
     }

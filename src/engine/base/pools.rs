@@ -31,10 +31,10 @@ pub(crate) enum Pool {
 }
 
 impl Pool {
-    pub const ALL: [Self; 5] =
+    pub(crate) const ALL: [Self; 5] =
         [Self::State, Self::Clients, Self::Replication, Self::Scratch, Self::Reserve];
 
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         ["state", "clients", "replication", "scratch", "reserve"][self as usize]
     }
 }
@@ -47,22 +47,22 @@ pub(crate) struct Pools {
 
 /// The sizes of the pools.
 impl Pools {
-    pub const fn of(limit: u64) -> Self {
+    pub(crate) const fn of(limit: u64) -> Self {
         Self { limit, is_dense: false }
     }
 
     /// A *dense* division gives more to the data and keeps a narrower margin, which is safe only if
     /// a bound stops the data well below that margin. Up to 512 MiB, there is no difference.
-    pub const fn dense(self, is_dense: bool) -> Self {
+    pub(crate) const fn dense(self, is_dense: bool) -> Self {
         Self { is_dense, ..self }
     }
 
-    pub fn limit(self) -> u64 {
+    pub(crate) fn limit(self) -> u64 {
         self.limit
     }
 
     /// The sizes add up to the limit.
-    pub fn size(self, pool: Pool) -> u64 {
+    pub(crate) fn size(self, pool: Pool) -> u64 {
         // The data comes with an allowance for fragmentation.
         let (usual, cache) = (self.dense(false).cache(), self.cache());
         let state = (usual + usual / 4).max(cache + cache / 16);
@@ -76,7 +76,7 @@ impl Pools {
     }
 
     /// The free memory below which the data stops growing.
-    pub fn margin(self) -> u64 {
+    pub(crate) fn margin(self) -> u64 {
         let margin = (self.limit / MEMORY_RESERVE_SHARE).min(MEMORY_RESERVE_BYTES_MAX);
         if self.is_dense { margin.min(PROCESS_BYTES + self.limit / 32) } else { margin }
     }
@@ -85,7 +85,7 @@ impl Pools {
 /// Bounds on metadata and scripts.
 impl Pools {
     /// The largest footprint of one kind of [metadata](crate::engine::state::metadata).
-    pub fn quota(self, kind: Kind) -> usize {
+    pub(crate) fn quota(self, kind: Kind) -> usize {
         let share = match kind {
             Kind::Locks => 16,
             Kind::Blocked | Kind::Users | Kind::Scripts | Kind::Directory => 32,
@@ -97,7 +97,7 @@ impl Pools {
     /// The quota for blocked clients when one with this footprint is added. Even at
     /// 256 MiB, three nodes can block 10,000 ordinary ones each. Unlike long arguments, their
     /// footprint is mostly indexes, which a snapshot does not copy.
-    pub fn blocked_quota(self, added: usize) -> usize {
+    pub(crate) fn blocked_quota(self, added: usize) -> usize {
         const ORDINARY_BYTES_MAX: usize = 8 << 10;
         const ENOUGH_BYTES: usize = 96 << 20;
         let wider = if added <= ORDINARY_BYTES_MAX { self.limit as usize / 6 } else { 0 };
@@ -105,36 +105,36 @@ impl Pools {
     }
 
     /// The quota for remote sessions. Further ones work, but cannot be taken over.
-    pub fn sessions(self) -> usize {
+    pub(crate) fn sessions(self) -> usize {
         self.limit as usize / 64
     }
 
     /// The replies that a node keeps for those. They fit into the allowance for fragmentation.
-    pub fn receipts(self) -> usize {
+    pub(crate) fn receipts(self) -> usize {
         self.limit as usize / 128
     }
 
     /// How much this much metadata takes from the data. The usual amount fits into the allowance
     /// for fragmentation. The result moves in steps, so that bounds seldom need recomputing.
-    pub fn deduction(self, metadata_bytes: usize) -> usize {
+    pub(crate) fn deduction(self, metadata_bytes: usize) -> usize {
         const STEP_BYTES: usize = 64 << 10;
         metadata_bytes.saturating_sub(self.limit as usize / 128).next_multiple_of(STEP_BYTES)
     }
 
     /// How far commands that Redis allows above `maxmemory` may take the data beyond its limit.
-    pub fn grace(self) -> usize {
+    pub(crate) fn grace(self) -> usize {
         self.margin() as usize / 8
     }
 
     /// The Lua memory that a script may use however little headroom there is.
-    pub fn lua_min(self) -> usize {
+    pub(crate) fn lua_min(self) -> usize {
         // A quarter of this must hold an empty Lua state with room to spare.
         const USEFUL_BYTES: usize = 6 << 20;
         (self.size(Pool::Scratch) as usize / 4 * 3).max(USEFUL_BYTES)
     }
 
     /// The memory for the hash templates of an RDB file that a node is loading.
-    pub fn templates(self) -> usize {
+    pub(crate) fn templates(self) -> usize {
         self.size(Pool::Scratch) as usize
     }
 }
@@ -143,7 +143,7 @@ impl Pools {
 impl Pools {
     /// The size of a cache without `maxmemory`. It leaves two margins to the other pools. Margins
     /// are capped but snapshots grow with the data, so it is also at most a share of the limit.
-    pub fn cache(self) -> u64 {
+    pub(crate) fn cache(self) -> u64 {
         if self.is_dense {
             let usable = self.limit.saturating_sub(DENSE_OVERHEAD_BYTES);
             return (usable / 16 * 15).min(self.limit / 5 * 4).max(self.dense(false).cache());
@@ -154,13 +154,13 @@ impl Pools {
 
     /// The size at which data without an eviction policy stops growing. One entry can
     /// take it there, so even on a small node it leaves room for the process.
-    pub fn data_max(self) -> u64 {
+    pub(crate) fn data_max(self) -> u64 {
         let fitting = self.shed_above().saturating_sub(PROCESS_BYTES);
         fitting.clamp(self.limit / 2, self.limit - self.margin())
     }
 
     /// The size to which a cache's `maxmemory` is lowered: the data alone would take the margins.
-    pub fn cache_max(self) -> u64 {
+    pub(crate) fn cache_max(self) -> u64 {
         let usable = self.limit - 2 * self.dense(false).margin();
         usable.saturating_sub(EVICTION_SLACK_BYTES as u64).max(self.cache())
     }
@@ -168,19 +168,19 @@ impl Pools {
 
 /// Caps on the defaults of settings.
 impl Pools {
-    pub fn log(self) -> u64 {
+    pub(crate) fn log(self) -> u64 {
         self.limit / LOG_MEMORY_SHARE
     }
 
-    pub fn uncommitted(self) -> u64 {
+    pub(crate) fn uncommitted(self) -> u64 {
         self.limit / UNCOMMITTED_MEMORY_SHARE
     }
 
-    pub fn client_input(self) -> u64 {
+    pub(crate) fn client_input(self) -> u64 {
         self.limit / QUERY_MEMORY_SHARE
     }
 
-    pub fn subscriber_output(self) -> u64 {
+    pub(crate) fn subscriber_output(self) -> u64 {
         self.limit / OUTPUT_MEMORY_SHARE
     }
 }
@@ -188,24 +188,24 @@ impl Pools {
 /// Bounds within the clients pool.
 impl Pools {
     /// Push messages in flight to a net role: more than a subscriber may queue by default.
-    pub fn pushes(self) -> usize {
+    pub(crate) fn pushes(self) -> usize {
         let bytes = self.subscriber_output() / 2 * 3;
         bytes.min(PUBLISHED_BYTES_MAX as u64) as usize
     }
 
     /// All subscriptions, of which one client may have half. They borrow little, because ending
     /// them takes memory too.
-    pub fn subscriptions(self) -> usize {
+    pub(crate) fn subscriptions(self) -> usize {
         2 * self.size(Pool::Clients) as usize
     }
 
     /// The table of tracked keys.
-    pub fn tracked_keys(self, is_exhausted: bool) -> usize {
+    pub(crate) fn tracked_keys(self, is_exhausted: bool) -> usize {
         self.size(Pool::Clients) as usize / if is_exhausted { 32 } else { 2 }
     }
 
     /// The output that is encrypted at a time per client: at least one TLS record.
-    pub fn encrypted_output(self) -> usize {
+    pub(crate) fn encrypted_output(self) -> usize {
         ((self.limit >> 28).max(1) << 14) as usize
     }
 }
@@ -213,53 +213,53 @@ impl Pools {
 /// Bounds within the replication pool.
 impl Pools {
     /// The unacknowledged entries for one peer. Its link holds them even after compaction.
-    pub fn peer_window(self) -> usize {
+    pub(crate) fn peer_window(self) -> usize {
         (self.size(Pool::Replication) as usize / 4).min(INFLIGHT_BYTES_MAX)
     }
 
     /// What a transfer may retain of old values, or of the log, under any pressure. It lets a node
     /// that is almost full be copied while it takes few writes.
-    pub fn transfer_floor(self) -> usize {
+    pub(crate) fn transfer_floor(self) -> usize {
         self.size(Pool::Replication) as usize / 16
     }
 
     /// The output in flight to a Redis replica. It is small enough that a backup is not
     /// disconnected for the size of its buffer.
-    pub fn replica_window(self) -> usize {
+    pub(crate) fn replica_window(self) -> usize {
         (self.size(Pool::Clients) as usize / 32).min(REPLICA_WINDOW_BYTES)
     }
 
     /// The attachments that may wait for their entry under any pressure. An entry needs all of its
     /// attachments at once, so this exceeds what a client may send by default.
-    pub fn attachments_floor(self) -> usize {
+    pub(crate) fn attachments_floor(self) -> usize {
         self.limit as usize / 4
     }
 
     /// The published messages that are kept for other shards.
-    pub fn shard_backlog(self) -> usize {
+    pub(crate) fn shard_backlog(self) -> usize {
         (self.size(Pool::Replication) as usize / 3).min(SHARD_BACKLOG_BYTES_MAX)
     }
 
     /// Loading a snapshot or a file fails if the process uses more than this. It is as high as is
     /// safe, so that the data of a full node fits into another of the same size.
-    pub fn load_below(self) -> u64 {
+    pub(crate) fn load_below(self) -> u64 {
         self.wait_above() - self.step()
     }
 
     /// The most data that a node can load, together with the one element that it is decoding.
-    pub fn decode_below(self) -> u64 {
+    pub(crate) fn decode_below(self) -> u64 {
         /// What a node takes without data or clients.
         const IDLE_BYTES: u64 = 28 << 20;
         self.load_below().saturating_sub(IDLE_BYTES)
     }
 
     /// What a part of a backup may decode to, however little headroom there is.
-    pub fn part_floor(self) -> usize {
+    pub(crate) fn part_floor(self) -> usize {
         (self.margin() as usize / 3).min(6 << 20)
     }
 
     /// A limit under which a process that uses `bytes` still takes writes.
-    pub fn limit_for(bytes: u64) -> u64 {
+    pub(crate) fn limit_for(bytes: u64) -> u64 {
         let margin = Self::of(bytes).margin();
         bytes + margin + margin.max(PROCESS_BYTES)
     }
@@ -268,39 +268,39 @@ impl Pools {
 /// Thresholds for the memory that the whole process uses, in ascending order.
 impl Pools {
     /// Up to here, a pool may borrow what the others leave unused.
-    pub fn lend_below(self) -> u64 {
+    pub(crate) fn lend_below(self) -> u64 {
         self.limit - self.margin() * 3 / 2
     }
 
     /// Above this, pools give back what they have borrowed.
-    pub fn reclaim_above(self) -> u64 {
+    pub(crate) fn reclaim_above(self) -> u64 {
         self.limit - self.margin() * 11 / 8
     }
 
     /// Above this, memory is *short*: a cache shrinks, and other data stops growing. `in_flight` is
     /// the most bytes of writes that the node may already have accepted by then.
-    pub fn short_above(self, in_flight: u64) -> u64 {
+    pub(crate) fn short_above(self, in_flight: u64) -> u64 {
         self.limit - self.margin() - in_flight.min(self.margin() / 4)
     }
 
     /// Above this, memory is *exhausted*: pools shrink even if they are within their sizes, and a
     /// cache refuses writes too.
-    pub fn shed_above(self) -> u64 {
+    pub(crate) fn shed_above(self) -> u64 {
         self.limit - self.margin() / 2
     }
 
     /// Above this, the largest clients are disconnected without time to free their buffers.
-    pub fn disconnect_above(self) -> u64 {
+    pub(crate) fn disconnect_above(self) -> u64 {
         self.shed_above() + self.step()
     }
 
     /// Above this, a node whose memory still grows stops applying entries.
-    pub fn wait_above(self) -> u64 {
+    pub(crate) fn wait_above(self) -> u64 {
         self.limit - self.margin() / 4
     }
 
     /// A change in use that is worth reacting to.
-    pub fn step(self) -> u64 {
+    pub(crate) fn step(self) -> u64 {
         (self.margin() / 8).max(1)
     }
 }
@@ -342,7 +342,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    pub const ALL: [Self; 9] = [
+    pub(crate) const ALL: [Self; 9] = [
         Self::Locks,
         Self::Blocked,
         Self::Handovers,
@@ -355,7 +355,7 @@ impl Kind {
     ];
 
     /// The error for growth beyond the quota.
-    pub fn refusal(self) -> CommandError {
+    pub(crate) fn refusal(self) -> CommandError {
         let name = match self {
             Self::Locks => "locks",
             Self::Blocked | Self::Handovers => "blocked clients",

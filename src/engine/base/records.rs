@@ -8,13 +8,13 @@ use crate::engine::base::deadline::StoredDeadline;
 
 /// A chunk is closed once it reaches this size. A large keyspace then has a few hundred thousand
 /// chunks, and one chunk delays a heartbeat on the same link by at most a millisecond.
-pub const CHUNK_BYTES: usize = 128 << 10;
+pub(crate) const CHUNK_BYTES: usize = 128 << 10;
 
 /// `Break` means that this call has written enough.
-pub type Flow<T = ()> = ControlFlow<(), T>;
+pub(crate) type Flow<T = ()> = ControlFlow<(), T>;
 
 /// Receives the items of a value, and splits them into records.
-pub trait ItemSink {
+pub(crate) trait ItemSink {
     /// Writes an item: `words`, then `strings`, then `numbers`. After a `Break`, the caller must
     /// pass the same item again.
     fn item(&mut self, words: &[u32], strings: &[&[u8]], numbers: &[u64]) -> Flow;
@@ -33,44 +33,44 @@ pub trait ItemSink {
 }
 
 #[inline]
-pub fn word(len: usize) -> u32 {
+pub(crate) fn word(len: usize) -> u32 {
     u32::try_from(len).expect("invariant: lengths are below 4 GiB")
 }
 
 /// What is wrong with some records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Malformed {
+pub(crate) enum Malformed {
     Shape,
     Value,
 }
 
-pub fn require(is_valid: bool) -> Result<(), Malformed> {
+pub(crate) fn require(is_valid: bool) -> Result<(), Malformed> {
     if is_valid { Ok(()) } else { Err(Malformed::Value) }
 }
 
 /// A cursor over the unread part of a chunk's records.
-pub struct Words<'a> {
-    pub shape: &'a [u32_le],
-    pub blob: &'a [u8],
+pub(crate) struct Words<'a> {
+    pub(crate) shape: &'a [u32_le],
+    pub(crate) blob: &'a [u8],
 }
 
 impl<'a> Words<'a> {
     #[inline]
-    pub fn word(&mut self) -> Result<u32, Malformed> {
+    pub(crate) fn word(&mut self) -> Result<u32, Malformed> {
         let (word, rest) = self.shape.split_first().ok_or(Malformed::Shape)?;
         self.shape = rest;
         Ok(word.to_native())
     }
 
     #[inline]
-    pub fn number(&mut self) -> Result<u64, Malformed> {
+    pub(crate) fn number(&mut self) -> Result<u64, Malformed> {
         let low = u64::from(self.word()?);
         Ok(low | u64::from(self.word()?) << 32)
     }
 
     /// Reads a length word and then that many bytes.
     #[inline]
-    pub fn bytes(&mut self) -> Result<&'a [u8], Malformed> {
+    pub(crate) fn bytes(&mut self) -> Result<&'a [u8], Malformed> {
         let len = self.word()? as usize;
         let (bytes, rest) = self.blob.split_at_checked(len).ok_or(Malformed::Shape)?;
         self.blob = rest;

@@ -21,7 +21,7 @@ pub enum Protocol {
 /// A size limit for a [`Reply`]. A write beyond the limit is dropped and marks the reply as
 /// [overflowed](Reply::has_overflowed). [`Lent`] values do not count.
 #[derive(Clone, Copy, Debug)]
-pub enum ReplyBound {
+pub(crate) enum ReplyBound {
     None,
     /// The reply is not needed, so writes are dropped without causing an overflow.
     Discard,
@@ -34,9 +34,9 @@ pub enum ReplyBound {
 /// The memory for the replies to reads that can run again later.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReplyRoom {
-    pub bytes: usize,
+    pub(crate) bytes: usize,
     /// Whether [`Lent`] values are free. They become a cost if their keys change.
-    pub may_borrow: bool,
+    pub(crate) may_borrow: bool,
 }
 
 /// A growing buffer of encoded replies.
@@ -80,9 +80,9 @@ impl Default for Reply {
 
 /// A value that is sent without copying. It belongs before offset `at` of the reply buffer.
 #[derive(Clone, Debug)]
-pub struct Lent {
-    pub at: usize,
-    pub bytes: SharedBytes,
+pub(crate) struct Lent {
+    pub(crate) at: usize,
+    pub(crate) bytes: SharedBytes,
 }
 
 impl Reply {
@@ -91,23 +91,27 @@ impl Reply {
     }
 
     /// A reply that writes into `buffer`.
-    pub fn reusing(buffer: Vec<u8>) -> Self {
+    pub(crate) fn reusing(buffer: Vec<u8>) -> Self {
         Self { buffer, ..Self::default() }
     }
 
     /// A reply that writes into `buffer`, but references long values instead of copying them.
     /// [`Reply::take_lent`] returns those values.
-    pub fn borrowing(buffer: Vec<u8>) -> Self {
+    pub(crate) fn borrowing(buffer: Vec<u8>) -> Self {
         Self { buffer, borrows: true, ..Self::default() }
     }
 
     /// Sets the bound, and returns the previous one.
-    pub fn set_bound(&mut self, bound: ReplyBound) -> ReplyBound {
+    pub(crate) fn set_bound(&mut self, bound: ReplyBound) -> ReplyBound {
         self.set_bound_after(bound, REPLY_UNCHECKED_BYTES)
     }
 
     /// Like [`Reply::set_bound`], but checks free memory only beyond `unchecked_bytes`.
-    pub fn set_bound_after(&mut self, bound: ReplyBound, unchecked_bytes: usize) -> ReplyBound {
+    pub(crate) fn set_bound_after(
+        &mut self,
+        bound: ReplyBound,
+        unchecked_bytes: usize,
+    ) -> ReplyBound {
         self.limit = match bound {
             ReplyBound::None => usize::MAX,
             ReplyBound::Discard => 0,
@@ -156,32 +160,32 @@ impl Reply {
 
     /// Whether no client receives this reply.
     #[inline]
-    pub fn is_discarded(&self) -> bool {
+    pub(crate) fn is_discarded(&self) -> bool {
         matches!(self.bound, ReplyBound::Discard)
     }
 
     /// Whether a write has been dropped since the last [`Reply::truncate`], leaving the current
     /// command's reply incomplete.
     #[inline]
-    pub fn has_overflowed(&self) -> bool {
+    pub(crate) fn has_overflowed(&self) -> bool {
         self.has_overflowed
     }
 
     /// Starts the replies to the next client, which is disconnected if they exceed `bytes_max`.
     #[inline]
-    pub fn begin_client(&mut self, bytes_max: usize) {
+    pub(crate) fn begin_client(&mut self, bytes_max: usize) {
         self.is_exhausted = false;
         self.client_limit = self.buffer.len().saturating_add(bytes_max);
     }
 
     /// Whether the replies to the current client have reached their limit.
-    pub fn is_exhausted(&self) -> bool {
+    pub(crate) fn is_exhausted(&self) -> bool {
         self.is_exhausted
     }
 
     /// Writes a few bytes that the client must receive regardless of the limit, such as an error.
     #[inline]
-    pub fn unbounded(&mut self, write: impl FnOnce(&mut Self)) {
+    pub(crate) fn unbounded(&mut self, write: impl FnOnce(&mut Self)) {
         let limit = std::mem::replace(&mut self.limit, usize::MAX);
         write(self);
         self.limit = limit;
@@ -250,20 +254,20 @@ impl Reply {
     }
 
     /// Takes the values that this reply references, in order.
-    pub fn take_lent(&mut self) -> Vec<Lent> {
+    pub(crate) fn take_lent(&mut self) -> Vec<Lent> {
         self.lent_bytes = 0;
         std::mem::take(&mut self.lent)
     }
 
     /// Bytes written so far, including lent values.
     #[inline]
-    pub fn written(&self) -> usize {
+    pub(crate) fn written(&self) -> usize {
         self.buffer.len() + self.lent_bytes
     }
 
     /// Keeps the first `len` bytes of the buffer, and drops any lent values after them.
     #[inline]
-    pub fn truncate(&mut self, len: usize) {
+    pub(crate) fn truncate(&mut self, len: usize) {
         let written = self.buffer.len();
         self.buffer.truncate(len);
         if !self.lent.is_empty() {
@@ -315,7 +319,7 @@ impl Reply {
     }
 
     /// A status line. Precondition: `text` has no line break.
-    pub fn simple(&mut self, text: &str) {
+    pub(crate) fn simple(&mut self, text: &str) {
         if !self.admits(text.len()) {
             return;
         }
@@ -325,7 +329,7 @@ impl Reply {
     }
 
     /// A status line from arbitrary bytes. Line breaks become spaces.
-    pub fn simple_bytes(&mut self, bytes: &[u8]) {
+    pub(crate) fn simple_bytes(&mut self, bytes: &[u8]) {
         self.line(b'+', bytes);
     }
 
@@ -334,24 +338,24 @@ impl Reply {
     }
 
     /// An error line; line breaks in `text` become spaces.
-    pub fn error_text(&mut self, text: &str) {
+    pub(crate) fn error_text(&mut self, text: &str) {
         self.error_bytes(text.as_bytes());
     }
 
     /// An error line from arbitrary bytes. Trailing line breaks are dropped, and others become
     /// spaces.
-    pub fn error_bytes(&mut self, bytes: &[u8]) {
+    pub(crate) fn error_bytes(&mut self, bytes: &[u8]) {
         let end = bytes.iter().rposition(|byte| !b"\r\n".contains(byte)).map_or(0, |at| at + 1);
         self.line(b'-', &bytes[..end]);
     }
 
     /// A RESP3 big number, with line breaks replaced by spaces, or a bulk string in RESP2.
-    pub fn big_number(&mut self, digits: &[u8]) {
+    pub(crate) fn big_number(&mut self, digits: &[u8]) {
         if self.is_resp3() { self.line(b'(', digits) } else { self.bulk(digits) }
     }
 
     /// Like [`Reply::verbatim`], for arbitrary bytes. Only the first 3 bytes of `format` are sent.
-    pub fn verbatim_bytes(&mut self, format: &[u8], text: &[u8]) {
+    pub(crate) fn verbatim_bytes(&mut self, format: &[u8], text: &[u8]) {
         if !self.is_resp3() {
             return self.bulk(text);
         }
@@ -378,7 +382,7 @@ impl Reply {
         self.buffer.extend_from_slice(b"\r\n");
     }
 
-    pub fn integer(&mut self, number: i64) {
+    pub(crate) fn integer(&mut self, number: i64) {
         match u8::try_from(number) {
             Ok(digit @ 0..10) => self.put(&[b':', b'0' + digit, b'\r', b'\n']),
             _ => self.header(b':', number),
@@ -415,7 +419,7 @@ impl Reply {
 
     /// A bulk string made of `head`, a long value and `tail`. The value is lent if possible.
     #[cold]
-    pub fn bulk_around(&mut self, head: &[u8], bytes: SharedBytes, tail: &[u8]) {
+    pub(crate) fn bulk_around(&mut self, head: &[u8], bytes: SharedBytes, tail: &[u8]) {
         self.lend((head, tail), bytes.len(), 0, std::iter::once(bytes));
     }
 
@@ -457,12 +461,12 @@ impl Reply {
     }
 
     /// A missing value: `$-1` or `_`.
-    pub fn null(&mut self) {
+    pub(crate) fn null(&mut self) {
         self.put(if self.is_resp3() { b"_\r\n" } else { b"$-1\r\n" });
     }
 
     /// A missing aggregate: `*-1` or `_`.
-    pub fn null_array(&mut self) {
+    pub(crate) fn null_array(&mut self) {
         self.put(if self.is_resp3() { b"_\r\n" } else { b"*-1\r\n" });
     }
 
@@ -475,7 +479,7 @@ impl Reply {
         if self.is_resp3() { self.header(b'%', pairs) } else { self.header(b'*', pairs * 2) }
     }
 
-    pub fn set(&mut self, len: usize) {
+    pub(crate) fn set(&mut self, len: usize) {
         self.header(if self.is_resp3() { b'~' } else { b'*' }, len);
     }
 
@@ -484,7 +488,7 @@ impl Reply {
         self.header(if self.is_resp3() { b'>' } else { b'*' }, len);
     }
 
-    pub fn boolean(&mut self, value: bool) {
+    pub(crate) fn boolean(&mut self, value: bool) {
         let text: &[u8] = match (self.protocol, value) {
             (Protocol::Resp3, true) => b"#t\r\n",
             (Protocol::Resp3, false) => b"#f\r\n",
@@ -495,14 +499,14 @@ impl Reply {
     }
 
     /// A RESP3 double, or a bulk string in RESP2. Formatted by [`super::number::format_double`].
-    pub fn double(&mut self, value: f64) {
+    pub(crate) fn double(&mut self, value: f64) {
         let mut text = Vec::with_capacity(24);
         format_double(&mut text, value);
         self.double_text(&text);
     }
 
     /// A preformatted double. Precondition: `text` is a number.
-    pub fn double_text(&mut self, text: &[u8]) {
+    pub(crate) fn double_text(&mut self, text: &[u8]) {
         if self.is_resp3() {
             self.line(b',', text);
         } else {
@@ -511,25 +515,25 @@ impl Reply {
     }
 
     /// Human-readable text (INFO, CLIENT LIST): a RESP3 verbatim string, or a bulk string in RESP2.
-    pub fn verbatim(&mut self, text: &str) {
+    pub(crate) fn verbatim(&mut self, text: &str) {
         self.verbatim_bytes(b"txt", text.as_bytes());
     }
 
     /// Marks the position of an aggregate header whose length is not known yet.
-    pub fn defer(&mut self) -> Deferred {
+    pub(crate) fn defer(&mut self) -> Deferred {
         Deferred(self.buffer.len())
     }
 
     /// Inserts the header of an array of `len` elements where [`Reply::defer`] was called.
     /// Precondition: no value has been lent since.
-    pub fn fill_array(&mut self, deferred: Deferred, len: usize) {
+    pub(crate) fn fill_array(&mut self, deferred: Deferred, len: usize) {
         let mut header = Reply::default();
         header.array(len);
         self.fill(deferred, &header.buffer);
     }
 
     /// Like [`Reply::fill_array`], for a map of `pairs` pairs.
-    pub fn fill_map(&mut self, deferred: Deferred, pairs: usize) {
+    pub(crate) fn fill_map(&mut self, deferred: Deferred, pairs: usize) {
         let mut header = Reply::new(self.protocol);
         header.map(pairs);
         self.fill(deferred, &header.buffer);
@@ -559,14 +563,14 @@ impl Reply {
 }
 
 /// The length of the first reply in `bytes`. Precondition: a [`Reply`] wrote them.
-pub fn first_reply_len(bytes: &[u8]) -> usize {
+pub(crate) fn first_reply_len(bytes: &[u8]) -> usize {
     crate::base::resp::reply_len(bytes).expect("invariant: a whole reply")
 }
 
 /// A position in a reply. See [`Reply::defer`].
 #[must_use]
 #[derive(Debug)]
-pub struct Deferred(usize);
+pub(crate) struct Deferred(usize);
 
 #[cfg(test)]
 mod tests {

@@ -16,20 +16,20 @@ const BYTES_MAX: u64 = 1 << 48;
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Reservation {
     /// The buffers of its large requests.
-    pub input: u64,
+    pub(crate) input: u64,
     /// The role's number for the complete request that is to run next; 0 if there is none.
-    pub request: u64,
+    pub(crate) request: u64,
     /// What that request adds to the data.
-    pub growth: u64,
+    pub(crate) growth: u64,
     /// What it allocates while it runs.
-    pub working: u64,
+    pub(crate) working: u64,
 }
 
 /// A net role.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Holder {
-    pub member: u64,
-    pub stream: u64,
+    pub(crate) member: u64,
+    pub(crate) stream: u64,
 }
 
 /// Those with a request are in the order of their turns.
@@ -48,11 +48,11 @@ pub(crate) enum Readiness {
 
 impl Reservations {
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub fn is_valid(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         self.0.len() <= MEMBERS_MAX * NET_CORES_MAX
             && self.0.iter().all(|(holder, it)| {
                 holder.stream < NET_CORES_MAX as u64
@@ -60,26 +60,26 @@ impl Reservations {
             })
     }
 
-    pub fn of(&self, holder: Holder) -> Reservation {
+    pub(crate) fn of(&self, holder: Holder) -> Reservation {
         self.0.iter().find(|it| it.0 == holder).map(|it| it.1).unwrap_or_default()
     }
 
-    pub fn has_member(&self, member: MemberId) -> bool {
+    pub(crate) fn has_member(&self, member: MemberId) -> bool {
         self.0.iter().any(|it| it.0.member == member.0)
     }
 
     /// The one whose request runs next.
-    pub fn first(&self) -> Option<(Holder, Reservation)> {
+    pub(crate) fn first(&self) -> Option<(Holder, Reservation)> {
         self.0.iter().copied().find(|it| it.1.request != 0)
     }
 
     /// The memory that is reserved now.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.first().map_or(0, |(_, it)| it.input + it.working) as usize + self.waiting_bytes()
     }
 
     /// The most input that any node holds for later turns.
-    pub fn waiting_bytes(&self) -> usize {
+    pub(crate) fn waiting_bytes(&self) -> usize {
         let first = self.first();
         let of_member = |member: u64| -> u64 {
             let own = self.0.iter().filter(|it| it.0.member == member && Some(**it) != first);
@@ -89,7 +89,7 @@ impl Reservations {
     }
 
     /// A holder keeps its place for as long as its request stays the same.
-    pub fn set(&mut self, holder: Holder, new: Reservation) {
+    pub(crate) fn set(&mut self, holder: Holder, new: Reservation) {
         self.0.retain(|it| it.0 != holder || it.1.request == new.request);
         match self.0.iter_mut().find(|it| it.0 == holder) {
             Some((_, old)) => *old = new,
@@ -98,7 +98,7 @@ impl Reservations {
         self.0.retain(|it| it.1 != Reservation::default());
     }
 
-    pub fn keep_members(&mut self, is_kept: impl Fn(MemberId) -> bool) {
+    pub(crate) fn keep_members(&mut self, is_kept: impl Fn(MemberId) -> bool) {
         self.0.retain(|it| is_kept(MemberId(it.0.member)));
     }
 }

@@ -9,12 +9,12 @@ const DISTANT_MS: Millis = 1 << 45;
 
 /// By how many milliseconds the other clock is ahead.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Skew(pub i64);
+pub(crate) struct Skew(pub(crate) i64);
 
 impl Skew {
     /// 0 means no deadline.
     #[inline]
-    pub fn translate(self, at_ms: Millis) -> Millis {
+    pub(crate) fn translate(self, at_ms: Millis) -> Millis {
         match at_ms {
             1..DISTANT_MS => at_ms.saturating_add_signed(self.0).clamp(1, DISTANT_MS),
             _ => at_ms,
@@ -24,22 +24,22 @@ impl Skew {
 
 /// The clock of whoever receives deadlines. With the default, they stay as they are.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct TargetClock {
-    pub skew: Skew,
+pub(crate) struct TargetClock {
+    pub(crate) skew: Skew,
     /// The receiver is below level 9, so every deadline becomes a TTL.
-    pub has_only_ttls: bool,
+    pub(crate) has_only_ttls: bool,
 }
 
 impl TargetClock {
     /// As at a step, an absolute deadline keeps its time, and a TTL its length.
     #[inline]
-    pub fn deadline(self, deadline: StoredDeadline) -> StoredDeadline {
+    pub(crate) fn deadline(self, deadline: StoredDeadline) -> StoredDeadline {
         let is_absolute = deadline.is_absolute() && !self.has_only_ttls;
         StoredDeadline::new(deadline.ms(), is_absolute).after(self.skew)
     }
 
     /// The earliest time that a deadline at `at_ms` can have at the receiver.
-    pub fn earliest(self, at_ms: Millis) -> Millis {
+    pub(crate) fn earliest(self, at_ms: Millis) -> Millis {
         self.deadline(StoredDeadline::new(at_ms, true)).ms().min(self.skew.translate(at_ms))
     }
 }

@@ -14,14 +14,14 @@ impl Default for SlotBits {
 }
 
 impl SlotBits {
-    pub fn of(slots: &SlotSet) -> Self {
+    pub(crate) fn of(slots: &SlotSet) -> Self {
         let mut bits = Self::default();
         slots.iter().for_each(|slot| bits.0[usize::from(slot / 64)] |= 1 << (slot % 64));
         bits
     }
 
     #[inline]
-    pub fn contains(&self, slot: u16) -> bool {
+    pub(crate) fn contains(&self, slot: u16) -> bool {
         self.0[usize::from(slot % SLOT_COUNT / 64)] >> (slot % 64) & 1 != 0
     }
 }
@@ -33,17 +33,17 @@ pub(in crate::engine) struct SlotFilter {
 }
 
 impl SlotFilter {
-    pub fn new(slots: &SlotSet, layout: Layout) -> Box<Self> {
+    pub(crate) fn new(slots: &SlotSet, layout: Layout) -> Box<Self> {
         Box::new(Self { bits: SlotBits::of(slots), layout })
     }
 
     #[inline]
-    pub fn covers(&self, database: u8, key: &[u8]) -> bool {
+    pub(crate) fn covers(&self, database: u8, key: &[u8]) -> bool {
         self.bits.contains(self.layout.slot(database, key))
     }
 
     /// Whether no key of this database can be selected.
-    pub fn excludes(&self, database: u8) -> bool {
+    pub(crate) fn excludes(&self, database: u8) -> bool {
         self.layout.whole_slot(database).is_some_and(|slot| !self.bits.contains(slot))
     }
 }

@@ -28,16 +28,16 @@ pub(crate) struct Steps {
 }
 
 impl Steps {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    pub fn is_valid(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         self.forward_ms.max(self.back_ms).max(self.backup_base_ms) <= MILLIS_MAX
     }
 
     /// Records the new total of one direction at `log_ms`, and returns the step.
-    pub fn add(&mut self, direction: Direction, total_ms: Millis, log_ms: Millis) -> Skew {
+    pub(crate) fn add(&mut self, direction: Direction, total_ms: Millis, log_ms: Millis) -> Skew {
         let old_ms = self.offset_ms();
         self.set_backup_clock(self.backup_clock_ms(log_ms), log_ms);
         match direction {
@@ -49,29 +49,29 @@ impl Steps {
 
     /// The sum of all steps.
     #[inline]
-    pub fn offset_ms(&self) -> i64 {
+    pub(crate) fn offset_ms(&self) -> i64 {
         self.forward_ms as i64 - self.back_ms as i64
     }
 
     #[inline]
-    pub fn cluster_time(&self, log_ms: Millis) -> Millis {
+    pub(crate) fn cluster_time(&self, log_ms: Millis) -> Millis {
         log_ms.saturating_add_signed(self.offset_ms())
     }
 
     #[inline]
-    pub fn log_time(&self, cluster_ms: Millis) -> Millis {
+    pub(crate) fn log_time(&self, cluster_ms: Millis) -> Millis {
         cluster_ms.saturating_add_signed(-self.offset_ms())
     }
 
     /// The clock that dates backups. A cold start loads the latest, so it must never go back. After
     /// a step back, or a migration from a shard with later dates, it runs at half speed until the
     /// cluster clock has caught up.
-    pub fn backup_clock_ms(&self, log_ms: Millis) -> Millis {
+    pub(crate) fn backup_clock_ms(&self, log_ms: Millis) -> Millis {
         self.cluster_time(log_ms).max(self.backup_base_ms + log_ms / 2)
     }
 
     /// Precondition: that does not set it back.
-    pub fn set_backup_clock(&mut self, backup_ms: Millis, log_ms: Millis) {
+    pub(crate) fn set_backup_clock(&mut self, backup_ms: Millis, log_ms: Millis) {
         self.backup_base_ms = backup_ms.saturating_sub(log_ms / 2).min(MILLIS_MAX);
     }
 }

@@ -21,18 +21,18 @@ use std::sync::LazyLock;
 use super::table::all;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Argument {
-    pub name: &'static str,
+pub(crate) struct Argument {
+    pub(crate) name: &'static str,
     /// Redis's name of the type.
-    pub kind: &'static str,
-    pub key_spec: Option<i64>,
-    pub is_optional: bool,
-    pub is_multiple: bool,
-    pub repeats_token: bool,
-    pub since: Option<&'static str>,
-    pub deprecated_since: Option<&'static str>,
-    pub token: Option<&'static str>,
-    pub parts: Vec<Argument>,
+    pub(crate) kind: &'static str,
+    pub(crate) key_spec: Option<i64>,
+    pub(crate) is_optional: bool,
+    pub(crate) is_multiple: bool,
+    pub(crate) repeats_token: bool,
+    pub(crate) since: Option<&'static str>,
+    pub(crate) deprecated_since: Option<&'static str>,
+    pub(crate) token: Option<&'static str>,
+    pub(crate) parts: Vec<Argument>,
 }
 
 static ARGUMENTS: LazyLock<BTreeMap<String, Vec<Argument>>> = LazyLock::new(|| {
@@ -48,7 +48,7 @@ static ARGUMENTS: LazyLock<BTreeMap<String, Vec<Argument>>> = LazyLock::new(|| {
 });
 
 /// Looks up a command's arguments by its full name (`container|name` for a subcommand).
-pub fn arguments_of(name: &str) -> &'static [Argument] {
+pub(crate) fn arguments_of(name: &str) -> &'static [Argument] {
     ARGUMENTS.get(name).map_or(&[], Vec::as_slice)
 }
 

@@ -7,7 +7,7 @@ use super::{CommandSpec, Flags, Handler};
 bitflags! {
     /// ACL categories, in the order of COMMAND INFO and ACL CAT.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-    pub struct Categories: u32 {
+    pub(crate) struct Categories: u32 {
         const KEYSPACE = 1;
         const READ = 1 << 1;
         const WRITE = 1 << 2;
@@ -62,7 +62,7 @@ const NAMES: [&str; 23] = [
 
 impl CommandSpec {
     /// The row's own categories, or else those of its group, plus the ones implied by its flags.
-    pub fn categories(&self) -> Categories {
+    pub(crate) fn categories(&self) -> Categories {
         let of_flags = [
             (Flags::READONLY, Categories::READ),
             (Flags::WRITE, Categories::WRITE),
@@ -113,7 +113,7 @@ pub(in crate::engine) fn category_names() -> impl Iterator<Item = &'static str> 
 }
 
 /// The names of the categories of a command, in the order of COMMAND INFO.
-pub fn categories(spec: &CommandSpec) -> Vec<&'static str> {
+pub(crate) fn categories(spec: &CommandSpec) -> Vec<&'static str> {
     let bits = spec.categories().bits();
     let names = NAMES.iter().enumerate();
     names.filter(|(bit, _)| bits >> bit & 1 == 1).map(|(_, name)| *name).collect()

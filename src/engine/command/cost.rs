@@ -29,7 +29,7 @@ pub(in crate::engine) enum Cost {
 impl Cost {
     /// The steps to charge before the command runs.
     #[inline]
-    pub fn due_before(self, context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
+    pub(crate) fn due_before(self, context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
         match self {
             Self::Plain | Self::Metered => 0,
             Self::Linear(estimate) | Self::Product(estimate) => estimate(context, arguments),

@@ -15,15 +15,15 @@ const UNDO_STEP_BYTES: usize = 128;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Demand {
     /// What it adds to the data if all its keys and elements are new.
-    pub growth: usize,
+    pub(crate) growth: usize,
     /// The part of that which stays in the buffers in which it has arrived.
-    pub in_place: usize,
+    pub(crate) in_place: usize,
     /// The charge for its undo steps.
-    pub undo: usize,
+    pub(crate) undo: usize,
 }
 
 impl Demand {
-    pub fn of_command(spec: &CommandSpec, arguments: &[&[u8]]) -> Self {
+    pub(crate) fn of_command(spec: &CommandSpec, arguments: &[&[u8]]) -> Self {
         Self::of_simple(spec, arguments).unwrap_or_else(|| {
             let grows = spec.flags.contains(Flags::DENYOOM) || spec.runs_script();
             let bytes = KEY_BYTES + stored_bytes(arguments) + ELEMENT_BYTES * arguments.len();
@@ -32,7 +32,7 @@ impl Demand {
     }
 
     /// For the commands that only set, expire or delete whole keys, the growth is an upper bound.
-    pub fn of_simple(spec: &CommandSpec, arguments: &[&[u8]]) -> Option<Self> {
+    pub(crate) fn of_simple(spec: &CommandSpec, arguments: &[&[u8]]) -> Option<Self> {
         let (keys, first_value) = match spec.name {
             "set" | "setnx" => (1, 1),
             "setex" | "psetex" => (1, 2),
@@ -49,7 +49,7 @@ impl Demand {
     }
 
     /// A transaction of [simple](Self::of_simple) commands runs without an undo log.
-    pub fn of_transaction<'a>(commands: impl Iterator<Item = Command<'a>>) -> Self {
+    pub(crate) fn of_transaction<'a>(commands: impl Iterator<Item = Command<'a>>) -> Self {
         let (mut sum, mut is_simple, mut last_key) = (Self::default(), true, None);
         for command in commands {
             let (spec, key) = (spec(command.id), command.arguments.first().copied());
@@ -66,7 +66,7 @@ impl Demand {
     }
 
     /// What it allocates. Undo steps take about twice their charge.
-    pub fn working_bytes(self) -> usize {
+    pub(crate) fn working_bytes(self) -> usize {
         self.growth - self.in_place + 2 * self.undo
     }
 }

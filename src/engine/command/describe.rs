@@ -16,7 +16,7 @@ use crate::level::Level;
 
 /// Answers COMMAND or one of its subcommands. Returns `None` for the subcommands that return
 /// human-readable text.
-pub fn answer(
+pub(crate) fn answer(
     name: &str,
     arguments: &[&[u8]],
     level: Level,
@@ -46,13 +46,13 @@ pub(crate) fn whole_table(reply: &mut Reply) {
 }
 
 /// A command, or a subcommand with its container.
-pub struct Found {
-    pub spec: &'static CommandSpec,
-    pub container: Option<&'static CommandSpec>,
+pub(crate) struct Found {
+    pub(crate) spec: &'static CommandSpec,
+    pub(crate) container: Option<&'static CommandSpec>,
 }
 
 impl Found {
-    pub fn full_name(&self) -> String {
+    pub(crate) fn full_name(&self) -> String {
         match self.container {
             Some(container) => format!("{}|{}", container.name, self.spec.name),
             None => self.spec.name.to_owned(),
@@ -61,7 +61,7 @@ impl Found {
 }
 
 /// Finds `name` or `container|name`.
-pub fn find(name: &[u8], level: Level) -> Option<Found> {
+pub(crate) fn find(name: &[u8], level: Level) -> Option<Found> {
     let mut parts = name.splitn(2, |byte| *byte == b'|');
     let command = known(parts.next()?, level)?;
     match parts.next() {
@@ -79,7 +79,7 @@ pub(in crate::engine) fn known(name: &[u8], level: Level) -> Option<&'static Com
 }
 
 /// All commands of a level, without their subcommands.
-pub fn all(level: Level) -> impl Iterator<Item = Found> {
+pub(crate) fn all(level: Level) -> impl Iterator<Item = Found> {
     table::all().filter(move |spec| spec.level <= level).map(|spec| Found { spec, container: None })
 }
 
@@ -89,7 +89,7 @@ pub(crate) fn modules() -> Modules {
 }
 
 /// The named commands, skipping unknown ones, or all commands if `names` is empty.
-pub fn named(names: &[&[u8]], level: Level) -> Vec<Found> {
+pub(crate) fn named(names: &[&[u8]], level: Level) -> Vec<Found> {
     match names {
         [] => all(level).collect(),
         _ => names.iter().filter_map(|name| find(name, level)).collect(),

@@ -40,40 +40,40 @@ pub(in crate::engine) enum Effect {
 /// What a command has done to one key. It has succeeded, so its arguments are well formed.
 pub(in crate::engine) struct Edit<'a> {
     /// Including any subcommand.
-    pub arguments: &'a [&'a [u8]],
-    pub reply: &'a [u8],
-    pub before: &'a Note,
-    pub after: ValueRef<'a>,
-    pub removed: &'a Removed,
+    pub(crate) arguments: &'a [&'a [u8]],
+    pub(crate) reply: &'a [u8],
+    pub(crate) before: &'a Note,
+    pub(crate) after: ValueRef<'a>,
+    pub(crate) removed: &'a Removed,
 }
 
 impl<'a> Edit<'a> {
-    pub fn value<T: Readable>(&self) -> Option<T::Ref<'a>> {
+    pub(crate) fn value<T: Readable>(&self) -> Option<T::Ref<'a>> {
         T::read(self.after).ok()
     }
 
     /// By how many elements the value has shrunk.
-    pub fn popped(&self) -> usize {
+    pub(crate) fn popped(&self) -> usize {
         self.before.len.saturating_sub(self.after.element_count())
     }
 
-    pub fn has_keyword(&self, position: usize, keyword: &str) -> bool {
+    pub(crate) fn has_keyword(&self, position: usize, keyword: &str) -> bool {
         self.arguments.get(position).is_some_and(|argument| is_word(argument, keyword))
     }
 
     /// The position after `numkeys key [key ...]`, which starts at `position`.
-    pub fn after_keys(&self, position: usize) -> Option<usize> {
+    pub(crate) fn after_keys(&self, position: usize) -> Option<usize> {
         Some(position + 1 + number(self.arguments[position])?)
     }
 
     /// The items of `KEYWORD count item [item ...]`, each of which has `width` arguments.
-    pub fn listed(&self, keyword: &str, width: usize) -> Option<&'a [&'a [u8]]> {
+    pub(crate) fn listed(&self, keyword: &str, width: usize) -> Option<&'a [&'a [u8]]> {
         let at = (1..self.arguments.len()).find(|at| self.has_keyword(*at, keyword))?;
         self.arguments[at + 2..].get(..number(self.arguments[at + 1])? * width)
     }
 
     /// The bulk strings in the reply, at any nesting depth.
-    pub fn replied(&self) -> impl Iterator<Item = &'a [u8]> {
+    pub(crate) fn replied(&self) -> impl Iterator<Item = &'a [u8]> {
         let mut rest = self.reply;
         std::iter::from_fn(move || {
             loop {

@@ -6,14 +6,14 @@ use super::{CommandSpec, Flags, Forward, Handler};
 pub(in crate::engine) struct Family {
     tables: &'static [&'static [CommandSpec]],
     #[cfg_attr(not(test), expect(dead_code, reason = "only the conformance test reads them"))]
-    pub fixtures: &'static [&'static str],
+    pub(crate) fixtures: &'static [&'static str],
 }
 
 impl Family {
     /// A fixture creates the key `k` for the samples of the rows. It has commands separated by `|`.
     /// One with `{}` runs for each element, 3 times for a compact value and 160 times for a large
     /// one. A family without fixtures is tested with one of each data type.
-    pub const fn new(
+    pub(crate) const fn new(
         tables: &'static [&'static [CommandSpec]],
         fixtures: &'static [&'static str],
     ) -> Self {
@@ -25,7 +25,7 @@ impl Family {
         Self { tables, fixtures }
     }
 
-    pub fn rows(&self) -> impl Iterator<Item = &'static CommandSpec> {
+    pub(crate) fn rows(&self) -> impl Iterator<Item = &'static CommandSpec> {
         self.tables.iter().copied().flatten()
     }
 }

@@ -23,12 +23,12 @@ mod categories;
 pub(crate) mod container;
 mod cost;
 pub(crate) mod demand;
-pub mod describe;
+pub(crate) mod describe;
 mod effect;
 mod family;
 mod forward;
 mod keys;
-pub mod prefetch;
+pub(crate) mod prefetch;
 mod reach;
 mod row;
 pub mod table;
@@ -37,25 +37,26 @@ pub(crate) mod unsupported;
 use bitflags::bitflags;
 
 use crate::engine::base::error::CommandError;
-pub use crate::engine::handlers::Context;
+pub(crate) use crate::engine::handlers::Context;
 
-pub use arguments::{Argument, arguments_of};
+pub(crate) use arguments::{Argument, arguments_of};
 pub(in crate::engine) use categories::category_names;
-pub use categories::{Categories, categories};
-pub use container::{help, unknown_options};
+pub(crate) use categories::{Categories, categories};
+pub(crate) use container::{help, unknown_options};
 pub(in crate::engine) use cost::Cost;
 pub(in crate::engine) use effect::{Edit, Effect};
 pub(in crate::engine) use family::Family;
 pub(crate) use forward::{Forward, Split};
-pub use keys::{Begin, Find, KeyAccess, KeySpec, key_accesses, keys_of, used_keys};
+pub use keys::keys_of;
+pub(crate) use keys::{Begin, Find, KeyAccess, KeySpec, key_accesses, used_keys};
 pub(in crate::engine) use keys::{KeyLayout, access};
-pub use reach::{Reach, reach};
+pub(crate) use reach::{Reach, reach};
+pub use row::CommandSpec;
+pub(crate) use row::Docs;
 pub(in crate::engine) use row::{Awaited, Channels, Members, State, Timeout};
-pub use row::{CommandSpec, Docs, Superseded};
 pub(in crate::engine) use table::{Traits, cost, resolve_at, traits};
-pub use table::{
-    brief, command_count, fingerprint, lookup, resolve, spec, stat_count, stat_name, stat_slot,
-};
+pub(crate) use table::{brief, resolve, stat_count, stat_name, stat_slot};
+pub use table::{command_count, lookup, spec};
 
 /// The number that nodes exchange instead of a command's name. It never changes once released; see
 /// [`table`].
@@ -104,8 +105,8 @@ pub struct Keys {
 
 impl Keys {
     pub const NONE: Self = Self { first: 0, last: 0, step: 0 };
-    pub const FIRST: Self = Self { first: 1, last: 1, step: 1 };
-    pub const ALL: Self = Self { first: 1, last: -1, step: 1 };
+    pub(crate) const FIRST: Self = Self { first: 1, last: 1, step: 1 };
+    pub(crate) const ALL: Self = Self { first: 1, last: -1, step: 1 };
 }
 
 /// Runs a command against the keyspace. Writes the reply, or returns the error to reply with.

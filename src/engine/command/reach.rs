@@ -6,7 +6,7 @@ use super::{CommandSpec, Flags, Handler, Keys, SessionCommand, State, spec};
 
 /// Whether a list of keys covers everything that a command does to the state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reach {
+pub(crate) enum Reach {
     /// The command uses only the listed keys, in any database. It may unblock clients, though.
     Listed,
     /// The command may use any key, or state other than keys.
@@ -15,7 +15,7 @@ pub enum Reach {
 
 /// Calls `list` with each key of the command.
 #[inline]
-pub fn reach<'a>(command: &Command<'a>, mut list: impl FnMut(&'a [u8])) -> Reach {
+pub(crate) fn reach<'a>(command: &Command<'a>, mut list: impl FnMut(&'a [u8])) -> Reach {
     let (spec, arguments) = (spec(command.id), &command.arguments);
     let has_one_key = spec.keys == Keys::FIRST && spec.key_specs.len() <= 1;
     if has_one_key && !exceeds_its_keys(spec) {

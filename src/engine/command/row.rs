@@ -38,11 +38,11 @@ pub struct CommandSpec {
     /// Which arguments name fields or members of the first key, for prefetching.
     pub(in crate::engine) members: Option<Members>,
     /// The command is too fast to be timed individually. This is true of all FAST commands.
-    pub is_brief: bool,
+    pub(crate) is_brief: bool,
     /// The command counts hits and misses and raises `keymiss`, even though it is a write.
-    pub tells_misses: bool,
+    pub(crate) tells_misses: bool,
     /// The command is internal to Redis and its tests.
-    pub is_of_system: bool,
+    pub(crate) is_of_system: bool,
     /// The command returns stored data even though it is a write.
     returns_data: bool,
     /// The command is a write that may allocate much more than the size of its arguments.
@@ -71,8 +71,8 @@ pub struct CommandSpec {
     /// (such as `new`, `overwritten` and `expired`).
     pub(super) events: &'static [&'static str],
     /// Hints for proxies and cluster clients.
-    pub tips: &'static [&'static str],
-    pub superseded: Option<Superseded>,
+    pub(crate) tips: &'static [&'static str],
+    pub(crate) superseded: Option<Superseded>,
     pub(super) cost: Option<Cost>,
     pub(in crate::engine) effect: Option<Effect>,
     pub(in crate::engine) is_replayed: bool,
@@ -87,10 +87,10 @@ const _: () = assert!(std::mem::offset_of!(CommandSpec, docs) <= 64);
 
 /// The documentation that COMMAND DOCS returns.
 pub struct Docs {
-    pub group: &'static str,
-    pub since: &'static str,
+    pub(crate) group: &'static str,
+    pub(crate) since: &'static str,
     pub summary: &'static str,
-    pub complexity: &'static str,
+    pub(crate) complexity: &'static str,
 }
 
 /// State other than keys that a command changes. A rollback restores it.
@@ -159,7 +159,7 @@ pub(crate) enum Members {
 impl Members {
     /// Whether the argument that is followed by this many others is a member.
     #[inline]
-    pub fn includes(self, following: usize) -> bool {
+    pub(crate) fn includes(self, following: usize) -> bool {
         match self {
             Self::Each => true,
             Self::BeforeValues => !following.is_multiple_of(2),
@@ -170,10 +170,10 @@ impl Members {
 
 /// The replacement for a deprecated command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Superseded {
+pub(crate) struct Superseded {
     /// The Redis version that introduced the replacement.
-    pub since: &'static str,
-    pub replaced_by: &'static str,
+    pub(crate) since: &'static str,
+    pub(crate) replaced_by: &'static str,
 }
 
 impl Docs {
@@ -283,7 +283,7 @@ impl CommandSpec {
     }
 
     /// A command with subcommands.
-    pub const fn container(
+    pub(crate) const fn container(
         name: &'static str,
         arity: i16,
         flags: Flags,
@@ -356,7 +356,7 @@ impl CommandSpec {
     }
 
     /// Sets the argument description, in the syntax of `arguments.rs`.
-    pub const fn takes(mut self, arguments: &'static str) -> Self {
+    pub(crate) const fn takes(mut self, arguments: &'static str) -> Self {
         self.arguments = arguments;
         self
     }
@@ -498,14 +498,14 @@ impl CommandSpec {
 
     /// Whether scripts may call the command.
     #[inline]
-    pub fn is_scriptable(&self) -> bool {
+    pub(crate) fn is_scriptable(&self) -> bool {
         !self.flags.contains(Flags::NOSCRIPT)
             || matches!(self.handler, Handler::Node(NodeCommand::Wait | NodeCommand::Waitaof))
     }
 
     /// Whether the command runs client-supplied code, which can call any other command.
     #[inline]
-    pub fn runs_script(&self) -> bool {
+    pub(crate) fn runs_script(&self) -> bool {
         self.flags.contains(Flags::NO_MANDATORY_KEYS)
     }
 
@@ -530,17 +530,17 @@ impl CommandSpec {
 
     /// The subcommands that clients can see. As in Redis, DEBUG's are hidden: ACL rules and INFO
     /// treat them as arguments.
-    pub fn shown_subcommands(&self) -> &'static [CommandSpec] {
+    pub(crate) fn shown_subcommands(&self) -> &'static [CommandSpec] {
         if self.name == "debug" { &[] } else { self.subcommands }
     }
 
     /// Whether the reply can be arbitrarily large.
     #[inline]
-    pub fn gives_data(&self) -> bool {
+    pub(crate) fn gives_data(&self) -> bool {
         self.flags.intersects(Flags::READONLY.union(Flags::NO_MANDATORY_KEYS)) || self.returns_data
     }
 
-    pub fn is_write(&self) -> bool {
+    pub(crate) fn is_write(&self) -> bool {
         self.flags.contains(Flags::WRITE)
     }
 
@@ -556,7 +556,7 @@ impl CommandSpec {
     /// Like [`CommandSpec::writes`], but considers all arguments. A key or value that looks like an
     /// option is treated as one.
     #[inline]
-    pub fn changes(&self, args: &[&[u8]]) -> bool {
+    pub(crate) fn changes(&self, args: &[&[u8]]) -> bool {
         let is_option = |arg: &&[u8]| {
             self.changes_with.iter().any(|option| arg.eq_ignore_ascii_case(option.as_bytes()))
         };
@@ -607,7 +607,7 @@ impl CommandSpec {
     }
 
     /// Whether the command can acquire locks that are tied to the client's session.
-    pub fn may_lock(&self) -> bool {
+    pub(crate) fn may_lock(&self) -> bool {
         self.awaits == Some(Awaited::Lock)
     }
 
@@ -617,7 +617,7 @@ impl CommandSpec {
     }
 
     /// Whether `argc`, which includes the name, satisfies the arity.
-    pub fn accepts(&self, argc: usize) -> bool {
+    pub(crate) fn accepts(&self, argc: usize) -> bool {
         let wanted = usize::from(self.arity.unsigned_abs());
         if self.arity < 0 { argc >= wanted } else { argc == wanted }
     }

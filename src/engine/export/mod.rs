@@ -1,7 +1,7 @@
 //! The formats in which data leaves and enters the engine: RDB files, snapshot records, commands
 //! for Redis replicas, and slot migrations.
 
-pub mod effects;
+pub(crate) mod effects;
 pub mod rdb;
 pub(crate) mod records;
 pub(crate) mod transfer;

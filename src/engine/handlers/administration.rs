@@ -61,7 +61,7 @@ const fn of_module(
 }
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     of_disk("bgrewriteaof", 1, DISK, NO_AOF)
         .forwards(Forward::Local),
     of_disk("bgsave", -1, DISK, NO_RDB)

@@ -23,7 +23,7 @@ const OUT_OF_RANGE: CommandError = CommandError::text("ERR value is out of range
 
 /// The number of random elements requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Picks {
+pub(crate) enum Picks {
     /// This many distinct elements, or all if there are fewer.
     Distinct(usize),
     /// Exactly this many elements, sampled with replacement.
@@ -32,7 +32,7 @@ pub enum Picks {
 
 impl Picks {
     /// Parses a count argument. A negative count allows repeats.
-    pub fn parse(argument: &[u8]) -> Result<Self, CommandError> {
+    pub(crate) fn parse(argument: &[u8]) -> Result<Self, CommandError> {
         let count = negatable(argument)?;
         if count < 0 && count.unsigned_abs() > REPEATED_PICKS_MAX {
             return Err(OUT_OF_RANGE);
@@ -42,7 +42,7 @@ impl Picks {
     }
 
     /// Like [`Picks::parse`], for commands that return two strings per element.
-    pub fn parse_pairs(argument: &[u8]) -> Result<Self, CommandError> {
+    pub(crate) fn parse_pairs(argument: &[u8]) -> Result<Self, CommandError> {
         match Self::parse(argument)? {
             Self::Distinct(count) if count as u64 > i64::MAX as u64 / 2 => Err(OUT_OF_RANGE),
             picks => Ok(picks),
@@ -51,7 +51,11 @@ impl Picks {
 
     /// The indices of the elements picked out of `len`. Repeated picks are generated lazily, so
     /// every node must consume the whole iterator.
-    pub fn draw(self, random: &mut Random, len: usize) -> impl ExactSizeIterator<Item = usize> {
+    pub(crate) fn draw(
+        self,
+        random: &mut Random,
+        len: usize,
+    ) -> impl ExactSizeIterator<Item = usize> {
         let (count, distinct) = match self {
             Self::Repeated(count) => (count, None),
             Self::Distinct(count) => (count.min(len), Some(draw_distinct(random, count, len))),
@@ -80,16 +84,19 @@ fn draw_distinct(random: &mut Random, count: usize, len: usize) -> Vec<usize> {
 }
 
 /// The options of HSCAN, SSCAN and ZSCAN.
-pub struct ScanOptions<'a> {
-    pub pattern: Option<&'a [u8]>,
-    pub count: usize,
+pub(crate) struct ScanOptions<'a> {
+    pub(crate) pattern: Option<&'a [u8]>,
+    pub(crate) count: usize,
     /// The reply leaves out the values or scores.
-    pub names_only: bool,
+    pub(crate) names_only: bool,
 }
 
 impl<'a> ScanOptions<'a> {
     /// `names_only` is the command's keyword for that option, if it has one.
-    pub fn parse(mut args: &[&'a [u8]], names_only: Option<&str>) -> Result<Self, CommandError> {
+    pub(crate) fn parse(
+        mut args: &[&'a [u8]],
+        names_only: Option<&str>,
+    ) -> Result<Self, CommandError> {
         let mut options = Self { pattern: None, count: SCAN_COUNT, names_only: false };
         while let [arg, rest @ ..] = args {
             args = match rest {
@@ -118,7 +125,7 @@ impl<'a> ScanOptions<'a> {
 }
 
 /// The error for an option that a scan does not have.
-pub fn unknown_scan_option(arg: &[u8]) -> CommandError {
+pub(crate) fn unknown_scan_option(arg: &[u8]) -> CommandError {
     match is_word(arg, "NOVALUES") {
         true => CommandError::text("ERR NOVALUES option can only be used in HSCAN"),
         false => CommandError::Syntax,
@@ -127,7 +134,7 @@ pub fn unknown_scan_option(arg: &[u8]) -> CommandError {
 
 /// Parses a cursor: digits with an optional `+`. Redis 7.0 also treats an empty cursor as 0 and
 /// wraps a negative one. We reject both, as later versions do.
-pub fn parse_cursor(argument: &[u8]) -> Result<u64, CommandError> {
+pub(crate) fn parse_cursor(argument: &[u8]) -> Result<u64, CommandError> {
     let digits = argument.strip_prefix(b"+").unwrap_or(argument);
     let is_number = !digits.is_empty() && digits.iter().all(u8::is_ascii_digit);
     let value = digits.iter().try_fold(0u64, |value, digit| {
@@ -137,7 +144,7 @@ pub fn parse_cursor(argument: &[u8]) -> Result<u64, CommandError> {
 }
 
 /// Writes the reply to a scan: the next cursor and the strings found.
-pub fn write_scan<T: AsRef<[u8]>>(reply: &mut Reply, next: u64, found: &[T]) {
+pub(crate) fn write_scan<T: AsRef<[u8]>>(reply: &mut Reply, next: u64, found: &[T]) {
     reply.array(2);
     reply.bulk(itoa::Buffer::new().format(next).as_bytes());
     reply.array(found.len());
@@ -147,13 +154,18 @@ pub fn write_scan<T: AsRef<[u8]>>(reply: &mut Reply, next: u64, found: &[T]) {
 }
 
 /// Raises the event for removed elements, and also `del` if they were the last ones.
-pub fn notify_taken(context: &Context<'_>, class: EventClasses, event: &'static str, key: &[u8]) {
+pub(crate) fn notify_taken(
+    context: &Context<'_>,
+    class: EventClasses,
+    event: &'static str,
+    key: &[u8],
+) {
     context.notify(class, event, key);
     notify_if_gone(context, key);
 }
 
 /// Raises `del` if the key has lost its last element.
-pub fn notify_if_gone(context: &Context<'_>, key: &[u8]) {
+pub(crate) fn notify_if_gone(context: &Context<'_>, key: &[u8]) {
     if context.keyspace.peek(context.database, key).is_none() {
         context.notify(EventClasses::GENERIC, "del", key);
     }

@@ -62,7 +62,7 @@ const fn client(
 }
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::node("auth", -2, GREETING, NodeCommand::Auth,
         docs("1.0.0", "O(1)", "Logs the connection in as a user."))
         .takes("username:string?^6.0.0 password:string").forwards(Forward::Local),

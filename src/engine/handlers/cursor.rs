@@ -22,7 +22,7 @@ pub(in crate::engine) struct CursorTag(u64);
 
 impl CursorTag {
     /// For the elements of a collection.
-    pub fn of_key(context: &Context<'_>, key: &[u8]) -> Self {
+    pub(crate) fn of_key(context: &Context<'_>, key: &[u8]) -> Self {
         let shard = context.replicated.sharding.shard();
         let slot = || context.keyspace.layout().slot(context.database, key);
         let claim = shard.and_then(|shard| shard.view().map.claim_on(slot()));
@@ -31,18 +31,18 @@ impl CursorTag {
 
     /// For the keys of the selected database. A spread one has no single order, so the node that
     /// combines the shards' replies tags its cursors.
-    pub fn of_database(context: &Context<'_>) -> Self {
+    pub(crate) fn of_database(context: &Context<'_>) -> Self {
         let is_spread = context.keyspace.layout().whole_slot(context.database).is_none();
         if is_spread { Self(0) } else { Self::of_key(context, b"") }
     }
 
     /// Where a client's cursor continues: at 0 if it belongs to another order.
-    pub fn resume(self, cursor: u64) -> u64 {
+    pub(crate) fn resume(self, cursor: u64) -> u64 {
         if self.0 == 0 || cursor & TAG_MASK == self.0 { cursor - self.0 } else { 0 }
     }
 
     /// The cursor for the client.
-    pub fn attach(self, next: u64) -> u64 {
+    pub(crate) fn attach(self, next: u64) -> u64 {
         if next == 0 { 0 } else { next + self.0 }
     }
 }

@@ -15,7 +15,7 @@ const fn docs(since: &'static str, complexity: &'static str, summary: &'static s
 }
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("commandlog", -2, Flags::empty(), Handler::Node(NodeCommand::Commandlog),
         COMMANDLOG,
         docs("8.1.0", DEPENDS, "Inspects slow commands, large requests and large replies."))

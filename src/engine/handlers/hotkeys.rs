@@ -83,7 +83,7 @@ const fn docs(complexity: &'static str, summary: &'static str) -> Docs {
 }
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("hotkeys", -2, Flags::empty(), Handler::Node(NodeCommand::Hotkeys),
         SUBCOMMANDS,
         docs("Depends on the subcommand.", "Finds the keys that cause the most load."))

@@ -59,7 +59,7 @@ fn draw(random: &mut Random, level: Level) -> String {
 }
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("lolwut", -1, Flags::READONLY.union(Flags::FAST), Keys::NONE, lolwut,
         Docs::new("server", "5.0.0", "O(1)", "Draws a swarm of mayflies and the version."))
         .takes("version:integer?='VERSION' argument:integer?*")

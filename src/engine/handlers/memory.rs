@@ -39,7 +39,7 @@ const fn node(name: &'static str, flags: Flags, summary: &'static str) -> Comman
 }
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("memory", -2, Flags::empty(), Handler::Node(NodeCommand::Memory),
         SUBCOMMANDS,
         docs("Depends on the subcommand.", "Inspects memory usage."))

@@ -10,7 +10,7 @@ use crate::level::Feature;
 use crate::numbers::Millis;
 
 /// Parses a number that can be negated. `i64::MIN` cannot, and gets its own error.
-pub fn negatable(argument: &[u8]) -> Result<i64, CommandError> {
+pub(crate) fn negatable(argument: &[u8]) -> Result<i64, CommandError> {
     match integer(argument)? {
         i64::MIN => Err(CommandError::text(
             "ERR value is out of range, value must between -9223372036854775807 and \
@@ -24,18 +24,18 @@ const OUT_OF_RANGE: CommandError =
     CommandError::text("ERR value is out of range, value must between -2147483648 and 2147483647");
 
 /// Parses a database number.
-pub fn database(argument: &[u8], count: usize) -> Result<u8, CommandError> {
+pub(crate) fn database(argument: &[u8], count: usize) -> Result<u8, CommandError> {
     check_database(i32::try_from(integer(argument)?).map_err(|_| OUT_OF_RANGE)?, count)
 }
 
 /// Checks that `number` is a valid index for `count` databases.
-pub fn check_database(number: i32, count: usize) -> Result<u8, CommandError> {
+pub(crate) fn check_database(number: i32, count: usize) -> Result<u8, CommandError> {
     database_among(number, count).ok_or(CommandError::DatabaseOutOfRange)
 }
 
 /// The unit of a time argument, and whether it is relative or absolute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TimeForm {
+pub(crate) enum TimeForm {
     SecondsFromNow,
     MillisFromNow,
     UnixSeconds,
@@ -44,7 +44,7 @@ pub enum TimeForm {
 
 impl TimeForm {
     /// Maps an expiry option of SET or GETEX to its form.
-    pub fn of_option(option: &[u8]) -> Option<Self> {
+    pub(crate) fn of_option(option: &[u8]) -> Option<Self> {
         match option {
             [b'E' | b'e', b'X' | b'x'] => Some(Self::SecondsFromNow),
             [b'P' | b'p', b'X' | b'x'] => Some(Self::MillisFromNow),
@@ -55,7 +55,7 @@ impl TimeForm {
     }
 
     /// Converts to Unix time in milliseconds. The result may be in the past, or even negative.
-    pub fn absolute(
+    pub(crate) fn absolute(
         self,
         argument: &[u8],
         now_ms: Millis,
@@ -73,7 +73,7 @@ impl TimeForm {
     }
 
     /// Like [`TimeForm::absolute`], but rejects a time that is not positive.
-    pub fn deadline(
+    pub(crate) fn deadline(
         self,
         argument: &[u8],
         now_ms: Millis,

@@ -96,7 +96,7 @@ const fn tells(
 }
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::node("psubscribe", -2, SUBSCRIBE, NodeCommand::Psubscribe,
         docs("2.0.0", NAMES, "Subscribes to the channels that match patterns."))
         .takes("pattern:block*(pattern:pattern)")

@@ -48,7 +48,7 @@ fn quarantine(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Comm
 }
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("raft.quarantine", -2,
         Flags::of(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::STALE, Flags::NO_MULTI, Flags::LOGGED]),
         Keys::NONE, quarantine,

@@ -200,7 +200,7 @@ const fn docs(summary: &'static str) -> Docs {
 }
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("raft.read", 1, Flags::READONLY, Keys::NONE, read,
         docs("Reads the linearizable register."))
         .costs(Plain).samples(&[""]).forwards(Forward::Local),

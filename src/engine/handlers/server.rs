@@ -109,7 +109,7 @@ const fn docs(since: &'static str, complexity: &'static str, summary: &'static s
 }
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("command", -1, QUERY, Handler::Node(NodeCommand::Command), COMMAND,
         docs("2.8.13", ALL_COMMANDS, "Describes the available commands."))
         .in_categories(Categories::CONNECTION).unordered()

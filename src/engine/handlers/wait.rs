@@ -6,13 +6,13 @@ use crate::engine::base::reply::Reply;
 use crate::numbers::Millis;
 
 /// Parses the arguments of WAIT: the number of replicas and the timeout.
-pub fn parse(arguments: &[&[u8]]) -> Result<(usize, Millis), CommandError> {
+pub(crate) fn parse(arguments: &[&[u8]]) -> Result<(usize, Millis), CommandError> {
     let wanted = usize::try_from(integer(arguments[0])?).unwrap_or(0);
     Ok((wanted, timeout(arguments[1])?))
 }
 
 /// WAITAOF: no node has an append-only file.
-pub fn wait_aof(arguments: &[&[u8]], reply: &mut Reply) -> Result<(), CommandError> {
+pub(crate) fn wait_aof(arguments: &[&[u8]], reply: &mut Reply) -> Result<(), CommandError> {
     let local @ 0..=1 = integer(arguments[0])? else {
         return Err(CommandError::text("ERR value is out of range, value must between 0 and 1"));
     };

@@ -10,15 +10,12 @@ use crate::numbers::Millis;
 use std::collections::BTreeSet;
 use std::ops::{Deref, DerefMut, Index, IndexMut};
 
-pub use crate::engine::base::settings::DATABASES_MAX;
+pub(crate) use crate::engine::base::settings::DATABASES_MAX;
 
-pub const DATABASES_DEFAULT: usize = 16;
-
-/// A released alias of [`DATABASES_DEFAULT`].
-pub const DATABASE_COUNT: u8 = DATABASES_DEFAULT as u8;
+pub(crate) const DATABASES_DEFAULT: usize = 16;
 
 /// Converts `number` to a database index, if it is below `count`.
-pub fn database_among(number: impl TryInto<u8>, count: usize) -> Option<u8> {
+pub(crate) fn database_among(number: impl TryInto<u8>, count: usize) -> Option<u8> {
     number.try_into().ok().filter(|database| usize::from(*database) < count)
 }
 
@@ -27,18 +24,18 @@ pub(super) const NEVER: Millis = Millis::MAX;
 
 #[derive(Default)]
 pub(super) struct Database {
-    pub table: Table,
+    pub(crate) table: Table,
     /// The earliest field or member deadline of each hash or set that has any, with its key hash.
-    pub field_deadlines: BTreeSet<(Millis, u64)>,
+    pub(crate) field_deadlines: BTreeSet<(Millis, u64)>,
     /// The size of all entries except the open one.
-    pub size: usize,
+    pub(crate) size: usize,
 }
 
 /// Indexed by database number.
 pub(super) struct Databases {
     all: Vec<Database>,
     /// The earliest deadline of any hash field or set member.
-    pub fields_due_ms: Millis,
+    pub(crate) fields_due_ms: Millis,
 }
 
 impl Default for Databases {
@@ -82,21 +79,21 @@ impl IndexMut<u8> for Databases {
 
 impl Databases {
     #[inline]
-    pub fn numbers(&self) -> impl Iterator<Item = u8> + use<> {
+    pub(crate) fn numbers(&self) -> impl Iterator<Item = u8> + use<> {
         (0..self.len()).map(|number| number as u8)
     }
 
     /// Precondition: `count` is at most [`DATABASES_MAX`].
-    pub fn grow_to(&mut self, count: usize) {
+    pub(crate) fn grow_to(&mut self, count: usize) {
         self.all.resize_with(count.max(self.all.len()), Database::default);
     }
 
     /// The number of keys in all databases.
-    pub fn key_count(&self) -> usize {
+    pub(crate) fn key_count(&self) -> usize {
         self.iter().map(|database| database.table.len()).sum()
     }
 
-    pub fn relist_fields(
+    pub(crate) fn relist_fields(
         &mut self,
         hasher: &Hasher,
         database: u8,
@@ -124,11 +121,11 @@ impl Databases {
     }
 
     /// Recomputes when the next field expires.
-    pub fn find_fields_due(&mut self) {
+    pub(crate) fn find_fields_due(&mut self) {
         self.fields_due_ms = self.earliest_fields().map_or(NEVER, |(at_ms, ..)| at_ms);
     }
 
-    pub fn earliest_fields(&self) -> Option<(Millis, u8, u64)> {
+    pub(crate) fn earliest_fields(&self) -> Option<(Millis, u8, u64)> {
         self.numbers()
             .filter_map(|database| {
                 let first = self[database].field_deadlines.first();
@@ -137,7 +134,7 @@ impl Databases {
             .min()
     }
 
-    pub fn earliest(&self) -> Option<(Millis, u8)> {
+    pub(crate) fn earliest(&self) -> Option<(Millis, u8)> {
         let first = |number: u8| self[number].table.first_deadline();
         self.numbers().filter_map(|database| Some((first(database)?, database))).min()
     }
@@ -145,7 +142,7 @@ impl Databases {
     /// While expired keys are kept, the time at which the next key or field becomes hidden from
     /// reads. The log clock must advance for that too.
     #[cold]
-    pub fn next_hidden(&self, clock_ms: Millis) -> Option<Millis> {
+    pub(crate) fn next_hidden(&self, clock_ms: Millis) -> Option<Millis> {
         let next = |database: &Database| database.table.next_deadline_after(clock_ms);
         let keys = self.iter().filter_map(next);
         let is_ahead = |ms: &Millis| *ms != NEVER && *ms > clock_ms;

@@ -25,7 +25,7 @@ const ARG_OVERHEAD_BYTES: usize = 6;
 
 /// Buffered effects that have not been taken yet.
 #[derive(Default)]
-pub struct Effects {
+pub(crate) struct Effects {
     out: Reply,
     optional: Vec<(Ttl, Range<usize>)>,
     /// The modules that a replica needs for the effects.
@@ -42,7 +42,7 @@ pub struct Effects {
 }
 
 /// A rollback point within the open group.
-pub struct EffectsMark {
+pub(crate) struct EffectsMark {
     len: usize,
     group: Option<(usize, usize)>,
     is_lost: bool,
@@ -50,7 +50,7 @@ pub struct EffectsMark {
 }
 
 /// Complete groups of effects.
-pub struct Recorded {
+pub(crate) struct Recorded {
     pub(in crate::engine) bytes: Vec<u8>,
     /// The byte ranges of the commands that only some replicas support.
     pub(in crate::engine) optional: Vec<(Ttl, Range<usize>)>,
@@ -138,7 +138,7 @@ impl Effects {
     }
 
     /// Forces a SELECT before the next effect, for a replica that starts at this point.
-    pub fn select_anew(&mut self) {
+    pub(crate) fn select_anew(&mut self) {
         self.database = None;
     }
 
@@ -156,7 +156,7 @@ impl Effects {
     }
 
     /// Wraps the effects since the last call in one transaction.
-    pub fn end_group(&mut self) {
+    pub(crate) fn end_group(&mut self) {
         let Some((start, 2..)) = self.group.take() else { return };
         self.out.buffer.splice(start..start, MULTI.iter().copied());
         self.out.buffer.extend_from_slice(EXEC);
@@ -166,7 +166,7 @@ impl Effects {
     }
 
     /// Ends the group and takes all effects. Returns `None` if the buffer overflowed.
-    pub fn take(&mut self) -> Option<Recorded> {
+    pub(crate) fn take(&mut self) -> Option<Recorded> {
         self.end_group();
         let bytes = mem::take(&mut self.out.buffer);
         let (optional, modules) = (mem::take(&mut self.optional), mem::take(&mut self.modules));
@@ -221,31 +221,35 @@ impl Effects {
 pub(in crate::engine) struct CommandWriter<'a> {
     effects: &'a mut Effects,
     database: u8,
-    pub key: &'a [u8],
+    pub(crate) key: &'a [u8],
 }
 
 impl CommandWriter<'_> {
     /// Writes the command `name`, with the key followed by `words` as its arguments.
-    pub fn write(&mut self, name: &str, words: &[&[u8]]) {
+    pub(crate) fn write(&mut self, name: &str, words: &[&[u8]]) {
         self.effects.select(self.database);
         self.effects.write(&[name.as_bytes(), self.key], words);
     }
 
     /// Writes a command that pops `count` elements, if there are any.
-    pub fn write_pop(&mut self, name: &str, count: usize) {
+    pub(crate) fn write_pop(&mut self, name: &str, count: usize) {
         if count > 0 {
             self.write(name, &[count.to_string().as_bytes()]);
         }
     }
 
     /// Writes `XGROUP subcommand key`, followed by `words`.
-    pub fn write_xgroup(&mut self, subcommand: &str, words: &[&[u8]]) {
+    pub(crate) fn write_xgroup(&mut self, subcommand: &str, words: &[&[u8]]) {
         self.effects.select(self.database);
         self.effects.write(&[b"XGROUP", subcommand.as_bytes(), self.key], words);
     }
 
     /// Splits the arguments over as many commands as needed. Writes nothing if there are none.
-    pub fn write_many<W: AsRef<[u8]>>(&mut self, name: &str, words: impl Iterator<Item = W>) {
+    pub(crate) fn write_many<W: AsRef<[u8]>>(
+        &mut self,
+        name: &str,
+        words: impl Iterator<Item = W>,
+    ) {
         let mut words = words.peekable();
         while words.peek().is_some() && !self.effects.is_lost {
             // Each command repeats the key, so make its other arguments at least as large as the
@@ -266,7 +270,7 @@ impl CommandWriter<'_> {
 
     /// Whether about `bytes` more may be written. If not, the effects are marked as lost before the
     /// caller allocates anything for them.
-    pub fn reserve(&mut self, bytes: usize) -> bool {
+    pub(crate) fn reserve(&mut self, bytes: usize) -> bool {
         let effects = &mut *self.effects;
         effects.is_lost |= effects.out.buffer.len() + bytes > effects.bytes_max;
         !effects.is_lost
@@ -274,11 +278,11 @@ impl CommandWriter<'_> {
 
     /// Skips a change that a later effect will cover. That aborts a migration, which could
     /// otherwise hand the key over first.
-    pub fn defer(&mut self) {
+    pub(crate) fn defer(&mut self) {
         self.effects.is_lost |= self.effects.is_for_migration();
     }
 
-    pub fn write_deadline(&mut self, deadline: StoredDeadline) {
+    pub(crate) fn write_deadline(&mut self, deadline: StoredDeadline) {
         let deadline = self.effects.clock.deadline(deadline);
         match deadline.ms() {
             0 => self.write("PERSIST", &[]),
@@ -294,7 +298,7 @@ impl CommandWriter<'_> {
         }
     }
 
-    pub fn write_field_deadline(&mut self, field: &[u8], deadline: StoredDeadline) {
+    pub(crate) fn write_field_deadline(&mut self, field: &[u8], deadline: StoredDeadline) {
         let deadline = self.effects.clock.deadline(deadline);
         let at_ms = deadline.ms();
         let mut write = |ttl, at_ms: Millis| {
@@ -308,7 +312,11 @@ impl CommandWriter<'_> {
         self.mark_if_absolute(deadline, Some(field));
     }
 
-    pub fn write_member_deadline(&mut self, member: &[u8], deadline: Option<StoredDeadline>) {
+    pub(crate) fn write_member_deadline(
+        &mut self,
+        member: &[u8],
+        deadline: Option<StoredDeadline>,
+    ) {
         let Some(deadline) = deadline.map(|it| self.effects.clock.deadline(it)) else {
             return self.write_optional(Ttl::OfMember, "SPERSIST", &[b"MEMBERS", b"1", member]);
         };

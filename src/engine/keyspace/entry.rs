@@ -25,27 +25,27 @@ pub(super) struct Stamp(Cell<u64>);
 
 impl Stamp {
     #[inline]
-    pub fn new(version: u64, usage: u64) -> Self {
+    pub(crate) fn new(version: u64, usage: u64) -> Self {
         Self(Cell::new(version << USAGE_BITS | usage))
     }
 
     #[inline]
-    pub fn version(&self) -> u64 {
+    pub(crate) fn version(&self) -> u64 {
         self.0.get() >> USAGE_BITS
     }
 
     #[inline]
-    pub fn set_version(&self, version: u64) {
+    pub(crate) fn set_version(&self, version: u64) {
         self.0.set(version << USAGE_BITS | self.usage());
     }
 
     #[inline]
-    pub fn usage(&self) -> u64 {
+    pub(crate) fn usage(&self) -> u64 {
         self.0.get() & USAGE_MASK
     }
 
     #[inline]
-    pub fn set_usage(&self, usage: u64) {
+    pub(crate) fn set_usage(&self, usage: u64) {
         self.0.set(self.0.get() & !USAGE_MASK | usage);
     }
 }
@@ -115,7 +115,7 @@ impl<'a> EntryRef<'a> {
     /// The memory that the entry takes in a table. It depends only on the content, so it is the
     /// same on every node.
     #[inline(always)]
-    pub fn footprint(&self) -> usize {
+    pub(crate) fn footprint(&self) -> usize {
         let of_deadline = if self.deadline_ms != 0 { size_of::<Millis>() } else { 0 };
         table::footprint(self.key, self.value) + of_deadline + field_deadline_bytes(self.value)
     }
@@ -127,7 +127,7 @@ impl<'a> EntryRef<'a> {
     }
 
     /// A copy of the entry.
-    pub fn to_entry(&self) -> Entry {
+    pub(crate) fn to_entry(&self) -> Entry {
         self.with_value(self.value.to_value())
     }
 
@@ -139,7 +139,7 @@ impl<'a> EntryRef<'a> {
 }
 
 /// What a digest covers of an entry's deadlines, in addition to its value.
-pub(super) struct Deadlines<'a>(pub EntryRef<'a>);
+pub(super) struct Deadlines<'a>(pub(crate) EntryRef<'a>);
 
 impl Hash for Deadlines<'_> {
     fn hash<H: Hasher>(&self, state: &mut H) {

@@ -21,22 +21,22 @@ pub(super) struct Events {
 
 /// Modified keys, regardless of database.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Changed {
+pub(crate) struct Changed {
     /// Records that any key may have changed.
-    pub is_all: bool,
-    pub keys: Vec<SmallBytes>,
+    pub(crate) is_all: bool,
+    pub(crate) keys: Vec<SmallBytes>,
 }
 
 impl Events {
     #[inline]
-    pub fn add(&self, class: EventClasses, name: &'static str, database: u8, key: &[u8]) {
+    pub(crate) fn add(&self, class: EventClasses, name: &'static str, database: u8, key: &[u8]) {
         if self.publishes(class) {
             self.gather(class, name, database, key);
         }
     }
 
     /// The fields for an event of `class`, if a subkey channel will publish them.
-    pub fn subkeys<'a>(
+    pub(crate) fn subkeys<'a>(
         &self,
         class: EventClasses,
         key: &[u8],
@@ -49,7 +49,7 @@ impl Events {
 
     /// Like [`Events::add`], with the result of [`Events::subkeys`].
     #[cold]
-    pub fn add_with(
+    pub(crate) fn add_with(
         &self,
         (class, name): (EventClasses, &'static str),
         (database, key): (u8, &[u8]),
@@ -63,7 +63,7 @@ impl Events {
     }
 
     /// Sets the flag that [`Events::is_any`] returns.
-    pub fn note(&self) {
+    pub(crate) fn note(&self) {
         self.is_any.set(true);
     }
 
@@ -72,41 +72,41 @@ impl Events {
         self.add_with((class, name), (database, key), Subkeys::None);
     }
 
-    pub fn classes(&self) -> EventClasses {
+    pub(crate) fn classes(&self) -> EventClasses {
         self.classes
     }
 
-    pub fn set_classes(&mut self, classes: EventClasses) {
+    pub(crate) fn set_classes(&mut self, classes: EventClasses) {
         (self.classes, self.published) = (classes, classes.told());
     }
 
     #[inline]
-    pub fn publishes(&self, class: EventClasses) -> bool {
+    pub(crate) fn publishes(&self, class: EventClasses) -> bool {
         self.published.intersects(class)
     }
 
     #[inline]
-    pub fn is_any(&self) -> bool {
+    pub(crate) fn is_any(&self) -> bool {
         self.is_any.get()
     }
 
-    pub fn set_always(&mut self, is_always: bool) {
+    pub(crate) fn set_always(&mut self, is_always: bool) {
         self.is_always = is_always;
         self.note();
     }
 
-    pub fn set_encoding_checks(&mut self, checks_encodings: bool) {
+    pub(crate) fn set_encoding_checks(&mut self, checks_encodings: bool) {
         self.checks_encodings = checks_encodings;
         self.note();
     }
 
     /// While effects are recorded, the engine must still check after every command.
-    pub fn take(&mut self, is_recording: bool) -> Vec<Event> {
+    pub(crate) fn take(&mut self, is_recording: bool) -> Vec<Event> {
         self.is_any.set(self.is_always | self.checks_encodings | is_recording);
         std::mem::take(self.gathered.get_mut())
     }
 
-    pub fn discard(&mut self, class: EventClasses) {
+    pub(crate) fn discard(&mut self, class: EventClasses) {
         self.gathered.get_mut().retain(|event| event.class != class);
     }
 }

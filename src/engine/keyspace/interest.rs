@@ -26,14 +26,14 @@ pub struct SessionId {
 }
 
 /// A database number and a key.
-pub type Place = (u8, SmallBytes);
+pub(crate) type Place = (u8, SmallBytes);
 
 /// The keys that a session watches.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Watching {
+pub(crate) struct Watching {
     /// One of the keys has changed, and the session's watches have been dropped.
-    pub dirty: bool,
-    pub keys: Vec<Place>,
+    pub(crate) dirty: bool,
+    pub(crate) keys: Vec<Place>,
 }
 
 /// Why a key cannot be watched.
@@ -84,25 +84,25 @@ const KEYS_KEPT: usize = 256;
 impl Interest {
     /// The footprint of the watches, after adding one for each of these keys. A watched key is
     /// stored twice, and its watchers take a whole B-tree node.
-    pub fn watches_footprint(&self, added: &[&[u8]]) -> usize {
+    pub(crate) fn watches_footprint(&self, added: &[&[u8]]) -> usize {
         let added: usize = added.iter().map(|key| bytes_of(key)).sum();
         (self.watched_bytes + added) * 7 / 2 + 224 * self.sessions.len()
     }
 
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.keys.is_empty() && !self.gathers
     }
 
-    pub fn key_count(&self) -> usize {
+    pub(crate) fn key_count(&self) -> usize {
         self.keys.len()
     }
 
-    pub fn gathers_changes(&self) -> bool {
+    pub(crate) fn gathers_changes(&self) -> bool {
         self.gathers
     }
 
-    pub fn gather_changes(&mut self, gathers: bool) {
+    pub(crate) fn gather_changes(&mut self, gathers: bool) {
         self.gathers = gathers;
         if !gathers {
             self.changed = Changed::default();
@@ -110,23 +110,23 @@ impl Interest {
     }
 
     /// Records a modified key, collapsing consecutive changes to the same key.
-    pub fn gather_change(&mut self, key: &[u8]) {
+    pub(crate) fn gather_change(&mut self, key: &[u8]) {
         if self.changed.keys.last().is_none_or(|last| **last != *key) {
             self.changed.keys.push(SmallBytes::new(key));
         }
     }
 
     /// Records that any key may have changed.
-    pub fn gather_all(&mut self) {
+    pub(crate) fn gather_all(&mut self) {
         self.changed = Changed { is_all: true, keys: Vec::new() };
     }
 
-    pub fn take_changes(&mut self) -> Changed {
+    pub(crate) fn take_changes(&mut self) -> Changed {
         std::mem::take(&mut self.changed)
     }
 
     /// Follows a change of the hash seed.
-    pub fn rehash(&mut self, hash_of: impl Fn(&[u8]) -> u64) {
+    pub(crate) fn rehash(&mut self, hash_of: impl Fn(&[u8]) -> u64) {
         for mut known in std::mem::take(&mut self.keys) {
             known.hash = hash_of(&known.key);
             self.keys.insert_unique(known.hash, known, |known| known.hash);
@@ -186,7 +186,7 @@ impl Interest {
     }
 
     /// Signals a change to a key to its blocked clients only.
-    pub fn touch_waiters(&mut self, database: u8, hash: u64, key: &[u8]) {
+    pub(crate) fn touch_waiters(&mut self, database: u8, hash: u64, key: &[u8]) {
         let has_waiters = self.find(database, hash, key).is_some_and(|known| known.waiters > 0);
         let is_last = |last: &Place| last.0 == database && *last.1 == *key;
         if has_waiters && !self.ready.last().is_some_and(is_last) {
@@ -209,7 +209,7 @@ impl Interest {
     }
 
     /// Marks a session dirty because one of its watched keys has changed.
-    pub fn mark(&mut self, session: SessionId) {
+    pub(crate) fn mark(&mut self, session: SessionId) {
         self.sessions.entry(session).or_default().dirty = true;
     }
 
@@ -227,7 +227,7 @@ impl Interest {
     }
 
     /// Watches one more key for a session.
-    pub fn watch(
+    pub(crate) fn watch(
         &mut self,
         session: SessionId,
         database: u8,
@@ -253,11 +253,11 @@ impl Interest {
     }
 
     /// Registers a client that blocks on a key.
-    pub fn begin_waiting(&mut self, database: u8, hash: u64, key: &[u8]) {
+    pub(crate) fn begin_waiting(&mut self, database: u8, hash: u64, key: &[u8]) {
         self.find_or_insert(database, hash, key).waiters += 1;
     }
 
-    pub fn end_waiting(&mut self, database: u8, hash: u64, key: &[u8]) {
+    pub(crate) fn end_waiting(&mut self, database: u8, hash: u64, key: &[u8]) {
         if let Some(known) = self.find(database, hash, key) {
             known.waiters -= 1;
             self.drop_if_unused(database, hash, key);
@@ -265,7 +265,7 @@ impl Interest {
     }
 
     /// Marks or unmarks a key as a lock. Precondition: the lock is registered as a waiter.
-    pub fn set_lock(&mut self, database: u8, hash: u64, key: &[u8], is_lock: bool) {
+    pub(crate) fn set_lock(&mut self, database: u8, hash: u64, key: &[u8], is_lock: bool) {
         if let Some(known) = self.find(database, hash, key) {
             let was_lock = std::mem::replace(&mut known.is_lock, is_lock);
             self.lock_count = self.lock_count + usize::from(is_lock) - usize::from(was_lock);
@@ -276,40 +276,40 @@ impl Interest {
     }
 
     #[inline]
-    pub fn has_waiters(&self, hash: u64) -> bool {
+    pub(crate) fn has_waiters(&self, hash: u64) -> bool {
         let is_awaited = |it: &Interested| it.hash == hash && it.waiters > u32::from(it.is_lock);
         !self.keys.is_empty() && self.keys.find(hash, is_awaited).is_some()
     }
 
-    pub fn is_lock(&self, database: u8, hash: u64, key: &[u8]) -> bool {
+    pub(crate) fn is_lock(&self, database: u8, hash: u64, key: &[u8]) -> bool {
         let is_it = |known: &Interested| known.database == database && *known.key == *key;
         self.keys.find(hash, is_it).is_some_and(|known| known.is_lock)
     }
 
     #[inline]
-    pub fn lock_count(&self) -> usize {
+    pub(crate) fn lock_count(&self) -> usize {
         self.lock_count
     }
 
-    pub fn lock_count_in(&self, database: u8) -> usize {
+    pub(crate) fn lock_count_in(&self, database: u8) -> usize {
         self.lock_counts.get(usize::from(database)).copied().unwrap_or(0)
     }
 
     #[inline]
-    pub fn has_ready(&self) -> bool {
+    pub(crate) fn has_ready(&self) -> bool {
         !self.ready.is_empty()
     }
 
-    pub fn ready(&self) -> &[Place] {
+    pub(crate) fn ready(&self) -> &[Place] {
         &self.ready
     }
 
-    pub fn ready_mut(&mut self) -> &mut Vec<Place> {
+    pub(crate) fn ready_mut(&mut self) -> &mut Vec<Place> {
         &mut self.ready
     }
 
     /// Drops all watches of a session and returns them.
-    pub fn unwatch(
+    pub(crate) fn unwatch(
         &mut self,
         session: SessionId,
         hash_of: impl Fn(&[u8]) -> u64,
@@ -318,12 +318,12 @@ impl Interest {
         self.sessions.remove(&session)
     }
 
-    pub fn sessions(&self) -> &BTreeMap<SessionId, Watching> {
+    pub(crate) fn sessions(&self) -> &BTreeMap<SessionId, Watching> {
         &self.sessions
     }
 
     /// The keys in a database that clients watch or are blocked on, in order.
-    pub fn keys_of(&self, database: u8) -> Vec<SmallBytes> {
+    pub(crate) fn keys_of(&self, database: u8) -> Vec<SmallBytes> {
         let of_database = self.keys.iter().filter(|known| known.database == database);
         let mut keys: Vec<SmallBytes> = of_database.map(|known| known.key.clone()).collect();
         keys.sort_unstable();

@@ -18,31 +18,31 @@ use crate::engine::types::value::ValueRef;
 
 /// With the names, a full sample takes about 2 MiB. It estimates a tenth of the data with a
 /// standard error of about 4 %.
-pub const SAMPLE_LEN: usize = 8192;
+pub(crate) const SAMPLE_LEN: usize = 8192;
 
 /// Only this much of a name is kept.
 const HEAD_BYTES_MAX: usize = 128;
 
 #[derive(Clone, Debug, Default)]
-pub struct SampledKey {
-    pub database: u8,
+pub(crate) struct SampledKey {
+    pub(crate) database: u8,
     /// The start of the name.
-    pub head: Box<[u8]>,
-    pub is_cut: bool,
-    pub bytes: u64,
-    pub has_ttl: bool,
+    pub(crate) head: Box<[u8]>,
+    pub(crate) is_cut: bool,
+    pub(crate) bytes: u64,
+    pub(crate) has_ttl: bool,
     /// `None` if the policy does not record reads.
-    pub is_idle: Option<bool>,
+    pub(crate) is_idle: Option<bool>,
     /// What compression has saved.
-    pub saved_bytes: u64,
+    pub(crate) saved_bytes: u64,
     /// The length of a plain value that could be compressed; otherwise 0.
-    pub compressible_bytes: u64,
+    pub(crate) compressible_bytes: u64,
     value: Option<Box<[u8]>>,
     weight: f64,
 }
 
 #[derive(Clone, Debug)]
-pub struct KeySample {
+pub(crate) struct KeySample {
     keys: Vec<SampledKey>,
     /// The priority and position of each key. Positive floats are ordered like their bits.
     priorities: BinaryHeap<Reverse<(u64, usize)>>,
@@ -57,12 +57,12 @@ pub struct KeySample {
 }
 
 /// A sampled key, and how many keys and bytes it stands for.
-pub struct Estimate<'a> {
-    pub key: &'a SampledKey,
-    pub keys: f64,
-    pub bytes: f64,
+pub(crate) struct Estimate<'a> {
+    pub(crate) key: &'a SampledKey,
+    pub(crate) keys: f64,
+    pub(crate) bytes: f64,
     /// The length that its value would have, if compression was tried on it.
-    pub compressed_len: Option<usize>,
+    pub(crate) compressed_len: Option<usize>,
 }
 
 impl Default for KeySample {
@@ -146,19 +146,19 @@ impl KeySample {
     }
 
     /// An upper bound on its memory.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.keys.capacity() * (size_of::<(SampledKey, u64, usize)>() + HEAD_BYTES_MAX)
             + self.copied_bytes
     }
 
     /// Whether it has every key.
-    pub fn is_exact(&self) -> bool {
+    pub(crate) fn is_exact(&self) -> bool {
         self.seen_keys == self.keys.len() as u64
     }
 
     /// The estimates add up to the real totals. A key that is so large that it was sure to be
     /// sampled stands only for itself. Trying compression takes up to 150 ms.
-    pub fn estimates(&self, tries_compression: bool) -> Vec<Estimate<'_>> {
+    pub(crate) fn estimates(&self, tries_compression: bool) -> Vec<Estimate<'_>> {
         let is_sure = |key: &SampledKey| key.weight >= self.threshold;
         let (mut keys_left, mut bytes_left) = (self.seen_keys, self.seen_bytes);
         let (mut raw_keys, mut raw_bytes) = (0.0, 0.0);

@@ -24,7 +24,7 @@ struct Incoming {
 pub(super) struct Migration {
     incoming: Option<Box<Incoming>>,
     /// Until when a handover pauses expiry, or 0.
-    pub handover_until_ms: Millis,
+    pub(crate) handover_until_ms: Millis,
     is_sealed: bool,
     /// The events of a sealed copy, and their size. Like all events, they are local to the node.
     withheld: (Vec<Event>, usize),
@@ -32,7 +32,7 @@ pub(super) struct Migration {
 
 impl Migration {
     /// Follows the shard's jobs. No unit can extend a deadline in a sealed copy.
-    pub fn follow(&mut self, shard: Option<&Shard>) {
+    pub(crate) fn follow(&mut self, shard: Option<&Shard>) {
         let until_ms = |shard: &Shard| match shard.sending() {
             Some(job) if job.stage == Stage::Frozen => Some(NEVER),
             _ => {
@@ -51,7 +51,7 @@ impl Migration {
     }
 
     /// Keeps an event if it is for the sealed copy. Its source will not report it after a handover.
-    pub fn withhold(&mut self, event: Event, bytes_max: usize) {
+    pub(crate) fn withhold(&mut self, event: Event, bytes_max: usize) {
         let fields = match &event.subkeys {
             Subkeys::Some(fields) => {
                 fields.iter().map(|it| size_of_val(it) + it.heap_bytes()).sum()
@@ -66,21 +66,21 @@ impl Migration {
     }
 
     /// Takes the withheld events, once their copy is served or discarded.
-    pub fn release_events(&mut self) -> Vec<Event> {
+    pub(crate) fn release_events(&mut self) -> Vec<Event> {
         if self.is_sealed { Vec::new() } else { std::mem::take(&mut self.withheld).0 }
     }
 
     #[inline]
-    pub fn is_receiving(&self) -> bool {
+    pub(crate) fn is_receiving(&self) -> bool {
         self.incoming.is_some()
     }
 
     #[inline]
-    pub fn covers(&self, database: u8, key: &[u8]) -> bool {
+    pub(crate) fn covers(&self, database: u8, key: &[u8]) -> bool {
         self.incoming.as_ref().is_some_and(|incoming| incoming.filter.covers(database, key))
     }
 
-    pub fn count(&mut self, databases: &Databases, layout: Layout, evicts: bool) {
+    pub(crate) fn count(&mut self, databases: &Databases, layout: Layout, evicts: bool) {
         if let Some(Incoming { slots, counts, .. }) = self.incoming.as_deref_mut() {
             let count = |it: u8| databases[it].table.counts_in(slots, layout.whole_slot(it));
             counts.clear();
@@ -89,16 +89,16 @@ impl Migration {
     }
 
     /// By database. Empty unless a cache is receiving slots.
-    pub fn incoming_counts(&self) -> &[KeyCounts] {
+    pub(crate) fn incoming_counts(&self) -> &[KeyCounts] {
         self.incoming.as_ref().map_or(&[], |incoming| &incoming.counts)
     }
 
     #[inline]
-    pub fn expiry_limit_ms(&self) -> Millis {
+    pub(crate) fn expiry_limit_ms(&self) -> Millis {
         self.incoming.as_ref().map_or(NEVER, |incoming| incoming.expires_until_ms)
     }
 
-    pub fn set_expiry_limit(&mut self, until_ms: Millis) {
+    pub(crate) fn set_expiry_limit(&mut self, until_ms: Millis) {
         self.incoming.iter_mut().for_each(|incoming| incoming.expires_until_ms = until_ms);
     }
 }

@@ -41,40 +41,40 @@ use crate::numbers::Millis;
 use crate::shard::Layout;
 use databases::{Database, Databases};
 use entry::Stamp;
-pub use entry::{Entry, EntryRef};
-pub use events::Changed;
+pub(crate) use entry::{Entry, EntryRef};
+pub(crate) use events::Changed;
 use events::Events;
 use interest::Interest;
-pub use interest::{Place, SessionId, WatchError, Watching};
+pub(crate) use interest::{Place, SessionId, WatchError, Watching};
 use migration::Migration;
 use operations::compression::Compression;
 pub(crate) use operations::compression::{Gathered, SavedDictionaries, Selection};
-pub use operations::databases::DefragCursor;
+pub(crate) use operations::databases::DefragCursor;
 pub(crate) use operations::flushed::{FlushFacts, FlushedReader, FlushedTable, ReleasedTable};
 pub(super) use operations::journal::{Change, Journal, Note, Removed};
 use operations::memory::Account;
 pub(super) use operations::prefetch::Hint;
-pub use operations::prefetch::WARM_RUN;
+pub(crate) use operations::prefetch::WARM_RUN;
 pub(crate) use operations::scan::{SHORT_CURSOR_BASE, digest_of};
 use operations::undo::{Sealed, Undo};
 pub use parts::Part;
 use sharing::Sharing;
-pub use sharing::UsageReport;
+pub(crate) use sharing::UsageReport;
 use slots::Hidden;
 use snapshot_iter::{LazyFreeQueue, SnapshotIter};
-pub use snapshot_iter::{Visit, WalkProgress};
+pub(crate) use snapshot_iter::{Visit, WalkProgress};
 use stats::Counters;
 pub(crate) use stats::DatabaseStats;
-pub use stats::KeyspaceStats;
+pub(crate) use stats::KeyspaceStats;
 pub(crate) use table::CompressionStats;
-pub use table::KeyCounts;
+pub(crate) use table::KeyCounts;
 use table::{Hasher, Orders, Position, Table};
 pub(crate) use usage::USAGE_BITS;
 use usage::Usage;
 
-pub use databases::{DATABASE_COUNT, DATABASES_DEFAULT, DATABASES_MAX, database_among};
+pub(crate) use databases::{DATABASES_DEFAULT, DATABASES_MAX, database_among};
 pub(crate) use eviction::Shortage;
-pub use eviction::{Victim, Victims};
+pub(crate) use eviction::{Victim, Victims};
 
 /// The default has the hash seed 0.
 #[derive(Default)]
@@ -124,7 +124,7 @@ pub struct Keyspace {
     sources: Vec<SharedBytes>,
     /// While set, collects every key that is looked up.
     #[cfg(test)]
-    pub looked_up: std::cell::RefCell<Option<std::collections::BTreeSet<Place>>>,
+    pub(crate) looked_up: std::cell::RefCell<Option<std::collections::BTreeSet<Place>>>,
 }
 
 /// What a write does to a key's deadline.
@@ -187,7 +187,7 @@ impl Keyspace {
     }
 
     /// Index of the log entry being applied.
-    pub fn entry_index(&self) -> u64 {
+    pub(crate) fn entry_index(&self) -> u64 {
         self.version
     }
 
@@ -224,7 +224,7 @@ impl Keyspace {
     }
 
     /// Takes over from `previous`: inherits its statistics and frees it lazily.
-    pub fn succeed(&mut self, mut previous: Self) {
+    pub(crate) fn succeed(&mut self, mut previous: Self) {
         self.counters.set(std::mem::take(&mut previous.counters));
         self.usage.move_to(previous.usage.now_ms());
         self.set_event_classes(previous.event_classes());

@@ -26,7 +26,7 @@ const BITS_MAX: u32 = 40;
 
 impl Part {
     /// The part that follows part `number`, sized for a keyspace of `data_bytes`.
-    pub fn after(number: u64, data_bytes: usize) -> Self {
+    pub(crate) fn after(number: u64, data_bytes: usize) -> Self {
         let count = (data_bytes / PART_BYTES).max(1).next_power_of_two();
         Self { round: (number >> 8) + 1, bits: count.trailing_zeros().min(BITS_MAX) }
     }

@@ -34,7 +34,7 @@ pub(super) struct RemovedEntries {
 impl RemovedEntries {
     /// Adds an entry that was deleted after `steps` other undo steps. Precondition: its key has at
     /// most [`PACKED_BYTES_MAX`] bytes.
-    pub fn push(&mut self, steps: usize, database: u8, entry: Entry) {
+    pub(crate) fn push(&mut self, steps: usize, database: u8, entry: Entry) {
         match self.runs.last_mut() {
             Some((after, count)) if *after == steps => *count += 1,
             _ => self.runs.push((steps, 1)),
@@ -68,7 +68,7 @@ impl RemovedEntries {
     }
 
     /// Takes the last entry and its database, if it was deleted after `steps` other undo steps.
-    pub fn pop(&mut self, steps: usize) -> Option<(u8, Entry)> {
+    pub(crate) fn pop(&mut self, steps: usize) -> Option<(u8, Entry)> {
         self.runs.last_mut().filter(|(after, _)| *after == steps)?.1 -= 1;
         self.runs.pop_if(|(_, count)| *count == 0);
         let page = self.records.top();

@@ -17,7 +17,7 @@ const REUSED_SHARE: usize = 32;
 #[derive(Debug)]
 pub(super) struct RemovedValue {
     value: Value,
-    pub bytes: usize,
+    pub(crate) bytes: usize,
     len: usize,
     freed: usize,
     /// The footprint of the keyspace after the removal.
@@ -27,18 +27,18 @@ pub(super) struct RemovedValue {
 impl RemovedValue {
     /// Takes the value of an entry that is being removed, if it is too large to free at once.
     #[inline]
-    pub fn take_large(table: &mut Table, position: Position) -> Option<Value> {
+    pub(crate) fn take_large(table: &mut Table, position: Position) -> Option<Value> {
         let is_large = table.object_mut(position)?.view().element_count() >= ELEMENTS_MIN;
         is_large.then(|| table.take_entry(position).value)
     }
 
-    pub fn new(value: Value, data_bytes: usize) -> Self {
+    pub(crate) fn new(value: Value, data_bytes: usize) -> Self {
         let (bytes, len) = (value.view().footprint(), value.view().element_count());
         Self { value, bytes, len, freed: 0, data_bytes }
     }
 
     /// Returns true when the rest should be dropped. `data_bytes` is the keyspace's footprint.
-    pub fn free_some(&mut self, data_bytes: usize) -> bool {
+    pub(crate) fn free_some(&mut self, data_bytes: usize) -> bool {
         self.freed += FREED_PER_STEP;
         if self.freed >= self.len || data_bytes > self.data_bytes + self.bytes / REUSED_SHARE {
             return true;

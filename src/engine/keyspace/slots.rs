@@ -12,26 +12,26 @@ pub(super) struct Hidden {
     /// `None` if `slots` is empty.
     filter: Option<Box<SlotFilter>>,
     /// See [`super::Keyspace::visibility_changes`].
-    pub changes: u64,
+    pub(crate) changes: u64,
 }
 
 impl Hidden {
     #[inline]
-    pub fn is_any(&self) -> bool {
+    pub(crate) fn is_any(&self) -> bool {
         self.filter.is_some()
     }
 
     #[inline]
-    pub fn covers(&self, database: u8, key: &[u8]) -> bool {
+    pub(crate) fn covers(&self, database: u8, key: &[u8]) -> bool {
         self.filter.as_ref().is_some_and(|filter| filter.covers(database, key))
     }
 
-    pub fn slots(&self) -> &SlotSet {
+    pub(crate) fn slots(&self) -> &SlotSet {
         &self.slots
     }
 
     /// Returns the slots that have become hidden or visible.
-    pub fn set(&mut self, slots: &SlotSet, layout: Layout) -> SlotSet {
+    pub(crate) fn set(&mut self, slots: &SlotSet, layout: Layout) -> SlotSet {
         let old = std::mem::replace(&mut self.slots, slots.clone());
         self.filter = (!slots.is_empty()).then(|| SlotFilter::new(slots, layout));
         old.without(slots).union(&slots.without(&old))

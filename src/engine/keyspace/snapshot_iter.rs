@@ -56,7 +56,7 @@ const SKIPPED_BYTES: usize = 28;
 
 /// Whether there is more to visit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WalkProgress {
+pub(crate) enum WalkProgress {
     Walking,
     /// Every entry has been visited, and the iterator has been dropped.
     Complete,
@@ -64,7 +64,7 @@ pub enum WalkProgress {
 
 /// What a visitor wants next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Visit {
+pub(crate) enum Visit {
     Next,
     /// Stop, and continue with the next entry in the next call.
     Pause,
@@ -97,7 +97,7 @@ pub(super) struct SnapshotIter {
     moved_bytes: usize,
     /// The size of those that were copied whole. It is part of `retained`.
     copied_bytes: usize,
-    pub retained: Arc<Retained>,
+    pub(crate) retained: Arc<Retained>,
     /// The size of the largest entry that has been moved or copied.
     largest_bytes: usize,
     /// The size of the largest entry that has been shared.
@@ -151,7 +151,7 @@ struct Flushed {
 }
 
 impl SnapshotIter {
-    pub fn new(mark: u64) -> Self {
+    pub(crate) fn new(mark: u64) -> Self {
         Self {
             mark,
             next: (0, 0),
@@ -179,7 +179,7 @@ impl SnapshotIter {
 
     /// Whether the iterator still needs to visit an entry in its current state.
     #[inline]
-    pub fn needs(&self, database: u8, hash: u64, stamp: &Stamp) -> bool {
+    pub(crate) fn needs(&self, database: u8, hash: u64, stamp: &Stamp) -> bool {
         let database = self.number(database);
         stamp.version() <= self.mark
             && (usize::from(database), hash) >= self.next
@@ -192,12 +192,12 @@ impl SnapshotIter {
     }
 
     /// Records that two databases have been swapped.
-    pub fn swap(&mut self, first: u8, second: u8) {
+    pub(crate) fn swap(&mut self, first: u8, second: u8) {
         self.numbers.swap(first.into(), second.into());
     }
 
     /// Preserves an entry that has been removed from its table.
-    pub fn keep(&mut self, database: u8, entry: Entry) {
+    pub(crate) fn keep(&mut self, database: u8, entry: Entry) {
         if self.covers(database, &entry.key) {
             let bytes = entry.view().footprint();
             self.moved_bytes += bytes;
@@ -213,7 +213,13 @@ impl SnapshotIter {
 
     /// Preserves an entry that is about to be modified.
     #[cold]
-    pub fn keep_copy(&mut self, database: u8, hash: u64, table: &mut Table, position: Position) {
+    pub(crate) fn keep_copy(
+        &mut self,
+        database: u8,
+        hash: u64,
+        table: &mut Table,
+        position: Position,
+    ) {
         if !self.covers(database, table.key(position)) || self.retained.is_aborted() {
             return;
         }
@@ -236,19 +242,19 @@ impl SnapshotIter {
         }
     }
 
-    pub fn displaced_bytes(&self) -> usize {
+    pub(crate) fn displaced_bytes(&self) -> usize {
         self.moved_bytes + self.retained.bytes() + SKIPPED_BYTES * self.skipped.len()
     }
 
     /// Takes the table of a flushed database, or returns it if it is not needed.
-    pub fn flush(&mut self, database: u8, table: Detached) -> Option<Detached> {
+    pub(crate) fn flush(&mut self, database: u8, table: Detached) -> Option<Detached> {
         let Some(database) = self.note_flush(database) else { return Some(table) };
         self.add_flushed(database, table);
         None
     }
 
     /// Like [`Self::flush`], for a table that the node keeps.
-    pub fn share_flushed(&mut self, database: u8, table: &FlushedTable) {
+    pub(crate) fn share_flushed(&mut self, database: u8, table: &FlushedTable) {
         if let Some(database) = self.note_flush(database) {
             self.kept.push((database, table.clone()));
         }
@@ -380,12 +386,12 @@ impl SnapshotIter {
         if wanted == Visit::Next { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     }
 
-    pub fn restrict(&mut self, slots: &SlotSet, layout: Layout) {
+    pub(crate) fn restrict(&mut self, slots: &SlotSet, layout: Layout) {
         self.slots = Some(SlotFilter::new(slots, layout));
     }
 
     /// Preserves the entries with this hash, and skips them from now on.
-    pub fn keep_hash(
+    pub(crate) fn keep_hash(
         &mut self,
         databases: &mut Databases,
         hasher: &Hasher,
@@ -407,7 +413,7 @@ impl SnapshotIter {
     }
 
     /// Preserves all entries that the iteration still needs, so that the hash order may change.
-    pub fn keep_unvisited(&mut self, databases: &mut Databases, hasher: &Hasher) {
+    pub(crate) fn keep_unvisited(&mut self, databases: &mut Databases, hasher: &Hasher) {
         let hash_of = |key: &[u8]| hasher.hash(key);
         while self.take_flushed(hash_of) {}
         for (database, kept) in mem::take(&mut self.kept) {
@@ -438,16 +444,16 @@ impl SnapshotIter {
         self.next = (databases.len(), 0);
     }
 
-    pub fn piece_bytes_min(&self) -> usize {
+    pub(crate) fn piece_bytes_min(&self) -> usize {
         self.hashed_bytes / HASHED_PER_BYTE_MAX
     }
 
-    pub fn is_settled(&self) -> bool {
+    pub(crate) fn is_settled(&self) -> bool {
         self.preserved.is_empty() && self.unfinished == Unfinished::None && self.flushed.is_empty()
     }
 
     /// Returns whether the visitor has stopped.
-    pub fn visit_only_preserved(
+    pub(crate) fn visit_only_preserved(
         &mut self,
         mut visit: impl FnMut(u8, EntryRef<'_>) -> Visit,
     ) -> bool {
@@ -456,7 +462,7 @@ impl SnapshotIter {
             && self.visit_preserved(&mut visit).is_break()
     }
 
-    pub fn release(&self, consumed: resume::Position) {
+    pub(crate) fn release(&self, consumed: resume::Position) {
         if self.unfinished == Unfinished::None
             && let Some(Method::Shared(number)) = self.preserved.front().map(|it| it.method)
             && let Some(value) = self.retained.values().get_mut(&number)
@@ -465,17 +471,17 @@ impl SnapshotIter {
         }
     }
 
-    pub fn paced_bytes(&self) -> usize {
+    pub(crate) fn paced_bytes(&self) -> usize {
         let whole = self.largest_bytes.min(self.moved_bytes + self.copied_bytes);
         self.displaced_bytes().saturating_sub(whole)
     }
 
-    pub fn bytes_without_largest(&self) -> usize {
+    pub(crate) fn bytes_without_largest(&self) -> usize {
         let of_shared = self.largest_shared_bytes.min(self.retained.bytes() - self.copied_bytes);
         self.displaced_bytes().saturating_sub(self.largest_bytes.max(of_shared))
     }
 
-    pub fn visit_some(
+    pub(crate) fn visit_some(
         &mut self,
         databases: &Databases,
         hasher: &Hasher,
@@ -532,7 +538,7 @@ pub(super) struct LazyFreeQueue {
     tables: Vec<Detached>,
     entries: VecDeque<Preserved>,
     /// Only the latest one waits. Removing another frees it at once.
-    pub value: Option<RemovedValue>,
+    pub(crate) value: Option<RemovedValue>,
     shared_keys: Vec<SharedKey>,
     /// The footprint of the databases flushed since the queue was last empty.
     flushed_bytes: usize,
@@ -544,32 +550,32 @@ const SEGMENTS_FREED_PER_ENTRY: usize = 2;
 
 impl LazyFreeQueue {
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.tables.is_empty()
             && self.entries.is_empty()
             && self.value.is_none()
             && self.shared_keys.is_empty()
     }
 
-    pub fn add_flushed(&mut self, table: Option<Detached>, bytes: usize) {
+    pub(crate) fn add_flushed(&mut self, table: Option<Detached>, bytes: usize) {
         self.tables.extend(table);
         self.flushed_bytes += bytes;
     }
 
-    pub fn append(&mut self, mut other: Self) {
+    pub(crate) fn append(&mut self, mut other: Self) {
         self.flushed_bytes += other.flushed_bytes;
         self.tables.append(&mut other.tables);
         self.entries.append(&mut other.entries);
     }
 
     /// The number of queued keys.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.tables.iter().map(Detached::len).sum::<usize>()
             + self.entries.len()
             + usize::from(self.value.is_some())
     }
 
-    pub fn free_some(&mut self) {
+    pub(crate) fn free_some(&mut self) {
         for _ in 0..SEGMENTS_FREED_PER_ENTRY {
             self.tables.pop_if(|table| !table.free_some());
         }
@@ -579,21 +585,21 @@ impl LazyFreeQueue {
         }
     }
 
-    pub fn end(&mut self, snapshot_iter: SnapshotIter) {
+    pub(crate) fn end(&mut self, snapshot_iter: SnapshotIter) {
         self.tables.extend(snapshot_iter.flushed.into_iter().map(|flushed| flushed.table));
         self.tables.extend(snapshot_iter.kept.into_iter().filter_map(|(_, it)| it.detach()));
         self.entries.extend(snapshot_iter.preserved);
         self.shared_keys.extend(snapshot_iter.shared_keys);
     }
 
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         let flushed_bytes = if self.is_empty() { 0 } else { self.flushed_bytes };
         flushed_bytes + self.value.as_ref().map_or(0, |value| value.bytes)
     }
 
     /// Defragmenting takes back each chunk that is no longer shared, even if nothing is relocated.
     /// A key that has been renamed is left to the next sweep.
-    pub fn unshare_some(&mut self, databases: &mut Databases, hasher: &Hasher) {
+    pub(crate) fn unshare_some(&mut self, databases: &mut Databases, hasher: &Hasher) {
         let mut defrag = Defrag::new(&|_, _| false, 4 * FREED_PER_ENTRY);
         self.shared_keys.pop_if(|SharedKey { database, hash, cursor }| {
             let Some(home) = databases.get_mut(usize::from(*database)) else { return true };
@@ -604,7 +610,7 @@ impl LazyFreeQueue {
         });
     }
 
-    pub fn free_all(&mut self) {
+    pub(crate) fn free_all(&mut self) {
         *self = Self { shared_keys: mem::take(&mut self.shared_keys), ..Self::default() };
     }
 }

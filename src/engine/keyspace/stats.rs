@@ -7,24 +7,24 @@ use super::DATABASES_MAX;
 /// Counters since the node started, for INFO.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KeyspaceStats {
-    pub hits: u64,
-    pub misses: u64,
-    pub expired: u64,
-    pub expired_fields: u64,
-    pub evicted: u64,
+    pub(crate) hits: u64,
+    pub(crate) misses: u64,
+    pub(crate) expired: u64,
+    pub(crate) expired_fields: u64,
+    pub(crate) evicted: u64,
 }
 
 /// The size, rules and counters of one database.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DatabaseStats {
-    pub bytes: usize,
-    pub limit: Option<usize>,
-    pub is_protected: bool,
+    pub(crate) bytes: usize,
+    pub(crate) limit: Option<usize>,
+    pub(crate) is_protected: bool,
     /// It refuses growth because of its own limit.
-    pub is_full: bool,
-    pub hits: u64,
-    pub misses: u64,
-    pub evicted: u64,
+    pub(crate) is_full: bool,
+    pub(crate) hits: u64,
+    pub(crate) misses: u64,
+    pub(crate) evicted: u64,
 }
 
 #[derive(Default)]
@@ -37,11 +37,11 @@ struct DatabaseCounters {
 pub(super) struct Counters {
     /// These stay with the number across FLUSHDB and SWAPDB. The full size saves a bounds check.
     databases: Box<[DatabaseCounters; DATABASES_MAX]>,
-    pub expired: u64,
-    pub expired_fields: u64,
+    pub(crate) expired: u64,
+    pub(crate) expired_fields: u64,
     /// While either of these is set, lookups count as neither hits nor misses.
-    pub is_for_other_node: bool,
-    pub is_for_write: bool,
+    pub(crate) is_for_other_node: bool,
+    pub(crate) is_for_write: bool,
 }
 
 impl Default for Counters {
@@ -58,17 +58,17 @@ impl Default for Counters {
 
 impl Counters {
     #[inline]
-    pub fn count_lookup(&self, database: u8, is_hit: bool) {
+    pub(crate) fn count_lookup(&self, database: u8, is_hit: bool) {
         let counters = &self.databases[usize::from(database)];
         let counter = if is_hit { &counters.hits } else { &counters.misses };
         counter.set(counter.get() + u64::from(!(self.is_for_other_node | self.is_for_write)));
     }
 
-    pub fn count_eviction(&mut self, database: u8) {
+    pub(crate) fn count_eviction(&mut self, database: u8) {
         self.databases[usize::from(database)].evicted += 1;
     }
 
-    pub fn stats(&self) -> KeyspaceStats {
+    pub(crate) fn stats(&self) -> KeyspaceStats {
         let sum = |count: fn(&DatabaseCounters) -> u64| self.databases.iter().map(count).sum();
         KeyspaceStats {
             hits: sum(|it| it.hits.get()),
@@ -80,14 +80,14 @@ impl Counters {
     }
 
     /// Fills in only the counters.
-    pub fn stats_of(&self, database: u8) -> DatabaseStats {
+    pub(crate) fn stats_of(&self, database: u8) -> DatabaseStats {
         let DatabaseCounters { hits, misses, evicted } = &self.databases[usize::from(database)];
         let (hits, misses, evicted) = (hits.get(), misses.get(), *evicted);
         DatabaseStats { hits, misses, evicted, ..DatabaseStats::default() }
     }
 
     /// Takes the counts of `other`.
-    pub fn set(&mut self, other: Self) {
+    pub(crate) fn set(&mut self, other: Self) {
         let Self { is_for_other_node, is_for_write, .. } = *self;
         *self = Self { is_for_other_node, is_for_write, ..other };
     }

@@ -17,32 +17,32 @@ const KEYS_PER_STEP: usize = 2048;
 const NAME_BYTES_MAX: usize = 96;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TopKey {
-    pub database: u8,
+pub(crate) struct TopKey {
+    pub(crate) database: u8,
     /// Printable ASCII with backslash escapes, and `…` in place of the middle of a long name.
-    pub name: String,
-    pub name_bytes: usize,
-    pub type_name: &'static str,
-    pub bytes: u64,
-    pub counter: Option<u64>,
+    pub(crate) name: String,
+    pub(crate) name_bytes: usize,
+    pub(crate) type_name: &'static str,
+    pub(crate) bytes: u64,
+    pub(crate) counter: Option<u64>,
 }
 
 /// The keys with the highest scores, highest first.
 #[derive(Clone, Debug, Default)]
-pub struct Ranking(Vec<(u64, TopKey)>);
+pub(crate) struct Ranking(Vec<(u64, TopKey)>);
 
 #[derive(Clone, Debug, Default)]
-pub struct KeySearch {
-    pub hottest: Ranking,
-    pub biggest: Ranking,
-    pub sample: KeySample,
+pub(crate) struct KeySearch {
+    pub(crate) hottest: Ranking,
+    pub(crate) biggest: Ranking,
+    pub(crate) sample: KeySample,
     /// The database and the hash at which to continue.
     next: (usize, u64),
     is_complete: bool,
 }
 
 impl Ranking {
-    pub fn keys(&self) -> impl Iterator<Item = &TopKey> {
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &TopKey> {
         self.0.iter().map(|(_, key)| key)
     }
 
@@ -62,11 +62,11 @@ impl Ranking {
 }
 
 impl KeySearch {
-    pub fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.is_complete
     }
 
-    pub fn step(&mut self, keyspace: &Keyspace) {
+    pub(crate) fn step(&mut self, keyspace: &Keyspace) {
         let mean_bytes = (keyspace.memory() / keyspace.databases.key_count().max(1)) as u64;
         let mut visited = 0;
         while visited < KEYS_PER_STEP {

@@ -44,20 +44,20 @@ pub(super) struct Usage {
     /// In LRU mode, the usage bits for an entry that is accessed now.
     now_bits: Cell<u64>,
     /// The policy is LFU or adaptive.
-    pub counts: bool,
-    pub adaptive: Option<Box<Adaptive>>,
-    pub evicts_by_size: bool,
+    pub(crate) counts: bool,
+    pub(crate) adaptive: Option<Box<Adaptive>>,
+    pub(crate) evicts_by_size: bool,
     log_factor: u64,
     decay_minutes: u64,
     /// The policy is LRM.
-    pub is_lrm: bool,
+    pub(crate) is_lrm: bool,
     /// CLIENT NO-TOUCH: the current client's commands do not count as accesses.
     is_hidden: Cell<bool>,
     /// Derived from `is_lrm` and `is_hidden`, so that an access tests only one flag.
     skips_reads: Cell<bool>,
     skips_writes: Cell<bool>,
     /// The current commands are reads that run on this node only.
-    pub is_local: bool,
+    pub(crate) is_local: bool,
     /// The RNG states for probabilistic counter increments, for log entries and for local reads.
     entry_random: Cell<u64>,
     local_random: Cell<u64>,
@@ -98,13 +98,13 @@ impl Usage {
     /// Starts a log entry. All nodes draw the same numbers for it: if each counted a write
     /// independently, [`Usage::merge`] would keep the luckiest result and inflate the counter.
     #[inline]
-    pub fn begin(&self, index: u64, at_ms: Millis) {
+    pub(crate) fn begin(&self, index: u64, at_ms: Millis) {
         self.entry_random.set(index);
         self.move_to(at_ms);
     }
 
     #[inline]
-    pub fn move_to(&self, unix_ms: Millis) {
+    pub(crate) fn move_to(&self, unix_ms: Millis) {
         let seconds = unix_ms / 1000;
         if seconds > self.seconds.get() {
             self.seconds.set(seconds);
@@ -113,12 +113,12 @@ impl Usage {
     }
 
     /// The LRU clock, with a resolution of one second.
-    pub fn now_ms(&self) -> Millis {
+    pub(crate) fn now_ms(&self) -> Millis {
         self.seconds.get() * 1000
     }
 
     /// Applies new settings when the log clock is at `clock_ms`.
-    pub fn follow_settings(&mut self, settings: &Settings, clock_ms: Millis) {
+    pub(crate) fn follow_settings(&mut self, settings: &Settings, clock_ms: Millis) {
         let policy = settings.policy();
         if !policy.is_adaptive() {
             self.adaptive = None;
@@ -137,7 +137,7 @@ impl Usage {
 
     /// The usage bits for an entry without a history.
     #[inline]
-    pub fn of_new(&self) -> u64 {
+    pub(crate) fn of_new(&self) -> u64 {
         match &self.adaptive {
             _ if !self.counts => self.now_bits.get(),
             Some(adaptive) => adaptive.with_counter(0),
@@ -147,14 +147,14 @@ impl Usage {
 
     /// Records that a key has left the keyspace with these usage bits.
     #[inline]
-    pub fn note_removal(&mut self, database: u8, hash: u64, bits: u64) {
+    pub(crate) fn note_removal(&mut self, database: u8, hash: u64, bits: u64) {
         if let Some(adaptive) = &mut self.adaptive {
             adaptive.removed(key_id(database, hash), bits);
         }
     }
 
     #[inline]
-    pub fn hide(&self, hides: bool) -> bool {
+    pub(crate) fn hide(&self, hides: bool) -> bool {
         self.skips_reads.set(hides || self.is_lrm);
         self.skips_writes.set(hides && !self.is_lrm);
         self.is_hidden.replace(hides)
@@ -162,12 +162,12 @@ impl Usage {
 
     /// Records a read of an entry. Returns whether its bits have changed.
     #[inline]
-    pub fn note_read(&self, stamp: &Stamp) -> bool {
+    pub(crate) fn note_read(&self, stamp: &Stamp) -> bool {
         !self.skips_reads.get() && self.note(stamp)
     }
 
     #[inline]
-    pub fn note_write(&self, stamp: &Stamp) {
+    pub(crate) fn note_write(&self, stamp: &Stamp) {
         if !self.skips_writes.get() {
             self.note(stamp);
         }
@@ -188,7 +188,7 @@ impl Usage {
     /// recent, so it gets this node's time: a timestamp from a clock that is slightly ahead would
     /// wrap around and look ancient.
     #[inline]
-    pub fn merge(&self, stamp: &Stamp, bits: u64) {
+    pub(crate) fn merge(&self, stamp: &Stamp, bits: u64) {
         stamp.set_usage(match &self.adaptive {
             _ if !self.counts => self.now_bits.get(),
             Some(adaptive) => adaptive.merged(stamp.usage(), bits),
@@ -236,12 +236,12 @@ impl Usage {
     }
 
     /// How many seconds ago an entry was last used.
-    pub fn idle_seconds(&self, stamp: &Stamp) -> u64 {
+    pub(crate) fn idle_seconds(&self, stamp: &Stamp) -> u64 {
         self.seconds.get().wrapping_sub(stamp.usage()) & USAGE_MASK
     }
 
     /// Whether an entry has not been used lately; `None` if reads are not recorded.
-    pub fn is_idle(&self, stamp: &Stamp) -> Option<bool> {
+    pub(crate) fn is_idle(&self, stamp: &Stamp) -> Option<bool> {
         Some(match &self.adaptive {
             _ if self.is_lrm => return None,
             _ if !self.counts => self.idle_seconds(stamp) >= IDLE_SECONDS,
@@ -252,7 +252,7 @@ impl Usage {
 
     /// The eviction score of an entry. Higher scores are evicted first, and all fit in 32 bits.
     #[inline]
-    pub fn eviction_score(&self, stamp: &Stamp, bytes: impl FnOnce() -> usize) -> u64 {
+    pub(crate) fn eviction_score(&self, stamp: &Stamp, bytes: impl FnOnce() -> usize) -> u64 {
         match &self.adaptive {
             _ if !self.counts => self.idle_seconds(stamp),
             Some(adaptive) => adaptive.eviction_score(stamp.usage(), bytes).into(),
@@ -262,25 +262,25 @@ impl Usage {
 
     /// The usage bits for a new key under an adaptive policy.
     #[inline]
-    pub fn of_inserted(&mut self, database: u8, hash: u64) -> u64 {
+    pub(crate) fn of_inserted(&mut self, database: u8, hash: u64) -> u64 {
         let random = self.random();
         let adaptive = self.adaptive.as_mut();
         adaptive.map_or(0, |adaptive| adaptive.inserted(key_id(database, hash), random))
     }
 
-    pub fn use_counter(&self, stamp: &Stamp) -> Option<u64> {
+    pub(crate) fn use_counter(&self, stamp: &Stamp) -> Option<u64> {
         match &self.adaptive {
             Some(adaptive) => Some(adaptive.counter(stamp.usage())),
             None => self.counts.then(|| self.counter(stamp)),
         }
     }
 
-    pub fn set_idle_seconds(&self, stamp: &Stamp, seconds: u64) {
+    pub(crate) fn set_idle_seconds(&self, stamp: &Stamp, seconds: u64) {
         let longest = seconds.min(USAGE_MASK);
         stamp.set_usage(self.seconds.get().wrapping_sub(longest) & USAGE_MASK);
     }
 
-    pub fn set_counter(&self, stamp: &Stamp, counter: u8) {
+    pub(crate) fn set_counter(&self, stamp: &Stamp, counter: u8) {
         stamp.set_usage(match &self.adaptive {
             Some(adaptive) => adaptive.with_counter(counter),
             None => self.counter_bits(counter.into()),

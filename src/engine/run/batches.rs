@@ -16,24 +16,24 @@ const DISCARDED_REPLY_BYTES_MAX: usize = 64 << 10;
 
 /// When [`Engine::run_some`] must stop.
 #[derive(Clone, Copy, Debug)]
-pub struct Quota {
-    pub requests: u32,
+pub(crate) struct Quota {
+    pub(crate) requests: u32,
     /// No further request runs once the replies exceed this size.
-    pub reply_bytes: usize,
+    pub(crate) reply_bytes: usize,
 }
 
 impl Quota {
-    pub const fn of(requests: u32) -> Self {
+    pub(crate) const fn of(requests: u32) -> Self {
         Self { requests, reply_bytes: usize::MAX }
     }
 }
 
 /// What [`Engine::run_some`] has done.
 #[derive(Clone, Copy, Debug)]
-pub struct Progress {
-    pub requests: u32,
+pub(crate) struct Progress {
+    pub(crate) requests: u32,
     /// The result of the last request. All others have replied.
-    pub last: Ran,
+    pub(crate) last: Ran,
 }
 
 impl Engine {
@@ -54,7 +54,7 @@ impl Engine {
 
     /// Like calling [`Engine::run_next`] at least once, and at most until the quota is used up. The
     /// requests share one [`Context`], which takes about as long to set up as a GET takes to run.
-    pub fn run_some(
+    pub(crate) fn run_some(
         &mut self,
         rest: &mut Prefetched<'_>,
         quota: Quota,

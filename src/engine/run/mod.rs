@@ -6,7 +6,7 @@ mod conformance;
 pub(crate) mod digest;
 pub(super) mod families;
 mod overshoot;
-pub mod pending_writes;
+pub(crate) mod pending_writes;
 mod permissions;
 mod rejection;
 mod sessions;
@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-pub use self::batches::{Progress, Quota};
+pub(crate) use self::batches::{Progress, Quota};
 pub(crate) use self::shared_replies::SharedReplies;
 use self::unit::is_unit;
 use super::command::stat_count;
@@ -36,7 +36,7 @@ use crate::engine::command::batch::{Command, Commands};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::dispatch::propagate;
 use crate::engine::handlers::context::node_memory::{MemoryHooks, NodeMemory};
-pub use crate::engine::handlers::context::panics::Panics;
+pub(crate) use crate::engine::handlers::context::panics::Panics;
 use crate::engine::handlers::context::time::ScriptClock;
 use crate::engine::handlers::context::{
     Changed, CurrentEntry, NodeLocal, ReplicatedParts, Request,
@@ -69,22 +69,22 @@ pub struct Engine {
     replicated: Replicated,
     current: CurrentEntry,
     /// Lua states and compiled scripts.
-    pub runtime: Runtime,
+    pub(crate) runtime: Runtime,
     pub(crate) read_only_scripts: ReadOnlyScripts,
     pub(crate) script_clock: ScriptClock,
     /// This node's pub/sub clients.
-    pub subscribers: Subscribers,
-    pub inbox: Inbox,
+    pub(crate) subscribers: Subscribers,
+    pub(crate) inbox: Inbox,
     /// If set, takes the large replies to unblocked clients, whose [`Served`] reply is then empty.
     pub(crate) shared_replies: Option<SharedReplies>,
     /// This node's clients that use CLIENT TRACKING.
-    pub tracking: Tracking,
+    pub(crate) tracking: Tracking,
     /// The commands that scripts of this node's clients ran or were denied, for MONITOR and ACL
     /// LOG.
-    pub witness: ScriptLog,
-    pub panics: Panics,
+    pub(crate) witness: ScriptLog,
+    pub(crate) panics: Panics,
     /// Kills the process for DEBUG CRASH-IN-APPLY. The node supplies it, since the engine is pure.
-    pub crash: fn(Crash),
+    pub(crate) crash: fn(Crash),
     local: Local,
 }
 
@@ -169,7 +169,7 @@ impl Engine {
 
     /// Limits the size of replies to blocked clients. With a limit, replies are built only for this
     /// node's clients.
-    pub fn set_reply_bound(&mut self, bound: ReplyBound) {
+    pub(crate) fn set_reply_bound(&mut self, bound: ReplyBound) {
         self.local.reply_bound = bound;
     }
 
@@ -185,19 +185,19 @@ impl Engine {
 
     /// The users of the cluster.
     #[inline]
-    pub fn acl(&self) -> &Arc<Acl> {
+    pub(crate) fn acl(&self) -> &Arc<Acl> {
         &self.replicated.acl
     }
 
-    pub fn set_acl(&mut self, acl: Acl) {
+    pub(crate) fn set_acl(&mut self, acl: Acl) {
         self.replicated.acl = Arc::new(acl);
     }
 
-    pub fn register(&self) -> &[u8] {
+    pub(crate) fn register(&self) -> &[u8] {
         &self.replicated.register
     }
 
-    pub fn set_register(&mut self, bytes: &[u8]) {
+    pub(crate) fn set_register(&mut self, bytes: &[u8]) {
         self.replicated.register = bytes.to_vec();
     }
 
@@ -219,7 +219,7 @@ impl Engine {
     }
 
     /// Replaces the import state, as when a snapshot is loaded.
-    pub fn set_import(&mut self, import: Import) {
+    pub(crate) fn set_import(&mut self, import: Import) {
         self.replicated.import = import;
         self.local.changed.import = true;
         let is_read_only =
@@ -229,12 +229,12 @@ impl Engine {
     }
 
     /// The import state, if it has changed since the last call.
-    pub fn take_import_change(&mut self) -> Option<&Import> {
+    pub(crate) fn take_import_change(&mut self) -> Option<&Import> {
         std::mem::take(&mut self.local.changed.import).then_some(&self.replicated.import)
     }
 
     /// Whether the state of the shard has changed since the last call.
-    pub fn take_shard_change(&mut self) -> bool {
+    pub(crate) fn take_shard_change(&mut self) -> bool {
         std::mem::take(&mut self.local.changed.shard)
     }
 
@@ -245,19 +245,13 @@ impl Engine {
 
     /// Whether the settings, the history, the import state or the state of the shard have changed.
     #[inline]
-    pub fn has_news_for_node(&self) -> bool {
+    pub(crate) fn has_news_for_node(&self) -> bool {
         let changed = &self.local.changed;
         changed.settings | changed.history | changed.import | changed.shard
     }
 
-    /// Whether [`Engine::take_settings_change`] will return settings.
-    #[inline]
-    pub fn has_settings_change(&self) -> bool {
-        self.local.changed.settings
-    }
-
     /// The settings if they have changed since the last call.
-    pub fn take_settings_change(&mut self) -> Option<&Settings> {
+    pub(crate) fn take_settings_change(&mut self) -> Option<&Settings> {
         std::mem::take(&mut self.local.changed.settings).then_some(&self.replicated.settings)
     }
 
@@ -289,7 +283,7 @@ impl Engine {
     }
 
     /// The part of [`Engine::digest`] that covers everything except keys and values.
-    pub fn digest_beside_keys(&self) -> u128 {
+    pub(crate) fn digest_beside_keys(&self) -> u128 {
         self.replicated.digest_without_keys()
     }
 
@@ -319,7 +313,7 @@ impl Engine {
         &self.local.stats
     }
 
-    pub fn reset_stats(&mut self) {
+    pub(crate) fn reset_stats(&mut self) {
         let commands = vec![CommandStats::default(); stat_count()];
         let histograms = vec![None; stat_count()];
         let timing = std::mem::take(&mut self.local.stats.timing);
@@ -328,7 +322,7 @@ impl Engine {
     }
 
     /// Sets the nanosecond clock that times commands. It does not affect the replicated state.
-    pub fn set_stopwatch(&mut self, clock: fn() -> u64) {
+    pub(crate) fn set_stopwatch(&mut self, clock: fn() -> u64) {
         self.local.stats.timing.set_clock(clock);
     }
 
@@ -345,7 +339,7 @@ impl Engine {
 
     /// Starts timing consecutive commands, until [`Engine::end_timing`]. If `is_own`, they come
     /// from this node's clients, and those above the thresholds are recorded for the slow log.
-    pub fn begin_timing(&mut self, is_own: bool, thresholds: Thresholds) {
+    pub(crate) fn begin_timing(&mut self, is_own: bool, thresholds: Thresholds) {
         self.local.stats.begin_timing(is_own, thresholds);
         let Replicated { hotkeys, keyspace, .. } = &self.replicated;
         self.local.stats.timing.follow_hotkeys(hotkeys.as_ref(), keyspace.clock_ms());
@@ -353,27 +347,22 @@ impl Engine {
 
     /// The session of HOTKEYS, if any, and this node's counts.
     #[inline]
-    pub fn hotkeys(&mut self) -> (Option<&hotkeys::Session>, &mut Tracker) {
+    pub(crate) fn hotkeys(&mut self) -> (Option<&hotkeys::Session>, &mut Tracker) {
         (self.replicated.hotkeys.as_ref(), &mut self.local.stats.timing.hotkeys)
     }
 
-    pub fn end_timing(&mut self) {
+    pub(crate) fn end_timing(&mut self) {
         self.local.stats.end_timing();
     }
 
-    /// Counts the error reply to a command that did not run.
-    pub fn count_error(&mut self, text: &str) {
-        self.local.stats.count_error(text);
-    }
-
     #[inline]
-    pub fn has_notable(&self) -> bool {
+    pub(crate) fn has_notable(&self) -> bool {
         self.local.stats.timing.has_notable()
     }
 
     /// The commands that have exceeded the thresholds since the last call.
     #[inline]
-    pub fn take_notable(&mut self) -> Vec<Notable> {
+    pub(crate) fn take_notable(&mut self) -> Vec<Notable> {
         self.local.stats.timing.take_notable()
     }
 
@@ -409,7 +398,7 @@ impl Engine {
 
     /// Forgets the watches, blocked clients, subscribers, lock holders, memory reports and
     /// reservations of members that have left the cluster.
-    pub fn keep_members(&mut self, is_member: impl Fn(MemberId) -> bool) {
+    pub(crate) fn keep_members(&mut self, is_member: impl Fn(MemberId) -> bool) {
         self.detach_sessions(&is_member);
         self.replicated.keyspace.keep_watches_of(&is_member);
         self.replicated.waiting.keep_members(&mut self.replicated.keyspace, &is_member);
@@ -426,32 +415,32 @@ impl Engine {
     }
 
     /// Turns CLIENT TRACKING on or off for a client of this node.
-    pub fn track(&mut self, change: tracking::Change) {
+    pub(crate) fn track(&mut self, change: tracking::Change) {
         self.tracking.apply(change);
         self.replicated.keyspace.gather_changes(self.tracking.is_active());
     }
 
     /// Marks the current batch as sent by this node's clients.
-    pub fn begin_own_batch(&mut self) {
+    pub(crate) fn begin_own_batch(&mut self) {
         self.local.member = self.current.origin;
         self.tracking.set_member(self.current.origin);
     }
 
     /// Attributes all commands until [`Engine::end_client`] to this local client. If `remembers`,
     /// the keys that they read are tracked for it. Only needed while any client has tracking on.
-    pub fn begin_client(&mut self, client: Subscriber, remembers: bool) {
+    pub(crate) fn begin_client(&mut self, client: Subscriber, remembers: bool) {
         self.tracking.begin(client, remembers);
         self.replicated.keyspace.set_always_news(self.tracking.remembers());
     }
 
     /// The counterpart of [`Engine::begin_client`].
-    pub fn end_client(&mut self) {
+    pub(crate) fn end_client(&mut self) {
         self.tracking.end();
         self.replicated.keyspace.set_always_news(false);
     }
 
     /// When the next key or remote session expires, or the next blocked client times out.
-    pub fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self) -> Option<Millis> {
         let deadlines = [
             self.replicated.keyspace.next_deadline(),
             self.replicated.waiting.next_deadline(),
@@ -465,16 +454,17 @@ impl Engine {
     }
 
     /// The blocked clients, together with the keyspace, which flags the keys that they block on.
-    pub fn waiting_mut(&mut self) -> (&mut BlockedClients, &mut Keyspace) {
+    pub(crate) fn waiting_mut(&mut self) -> (&mut BlockedClients, &mut Keyspace) {
         (&mut self.replicated.waiting, &mut self.replicated.keyspace)
     }
 
-    pub fn locks(&self) -> &Locks {
+    #[cfg(test)]
+    pub(crate) fn locks(&self) -> &Locks {
         &self.replicated.locks
     }
 
     /// The locks, together with the keyspace, which flags their keys.
-    pub fn locks_mut(&mut self) -> (&mut Locks, &mut Keyspace) {
+    pub(crate) fn locks_mut(&mut self) -> (&mut Locks, &mut Keyspace) {
         (&mut self.replicated.locks, &mut self.replicated.keyspace)
     }
 

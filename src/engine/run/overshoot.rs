@@ -11,7 +11,7 @@ use crate::engine::handlers::context::dispatch::propagate;
 impl Engine {
     /// Ends a batch that [`Engine::begin_batch`] started.
     #[inline]
-    pub fn end_batch(&mut self) {
+    pub(crate) fn end_batch(&mut self) {
         self.script_clock.entry_micros = None;
         self.current.reserved_end = 0;
         if self.replicated.keyspace.memory() > self.allowed_bytes() {

@@ -32,7 +32,7 @@ impl SharedReplies {
     }
 
     /// Call this for each served session.
-    pub fn take(&mut self, session: SessionId) -> Option<SharedBytes> {
+    pub(crate) fn take(&mut self, session: SessionId) -> Option<SharedBytes> {
         self.by_length.clear();
         self.of_session.remove(&session)
     }

@@ -15,7 +15,7 @@ use crate::numbers::Millis;
 
 impl Engine {
     /// Expires keys and times out blocked clients, earliest first, up to about `limit` of each.
-    pub fn expire_due(&mut self, limit: usize) {
+    pub(crate) fn expire_due(&mut self, limit: usize) {
         self.replicated.keyspace.expire_due(limit);
         if self.replicated.keyspace.has_overdue_keys() {
             self.end_awaited_leases();

@@ -43,7 +43,7 @@ const BUFFER_KEPT: usize = 4096;
 
 /// Empty buffers, reused from one script to the next.
 #[derive(Default)]
-pub struct Buffers {
+pub(crate) struct Buffers {
     reply: Vec<u8>,
     recorded: Vec<u8>,
     ends: Vec<Recorded>,
@@ -59,7 +59,7 @@ struct Recorded {
 }
 
 /// Runs commands for one script, and records their replies in case the script must be restarted.
-pub struct Caller<'a, 'b> {
+pub(crate) struct Caller<'a, 'b> {
     context: &'a mut Context<'b>,
     /// The database that the script has selected. This does not affect its client.
     database: u8,
@@ -93,7 +93,7 @@ pub struct Caller<'a, 'b> {
     /// The work that the request had done before the script started.
     outer_work: Work,
     /// The size of the script's result so far, as counted by [`value_bytes`].
-    pub result_bytes: usize,
+    pub(crate) result_bytes: usize,
     has_written: bool,
     /// Set for the second run of a script that has run out of memory.
     pub(super) cleanup: Option<CleanupBudget>,
@@ -101,7 +101,7 @@ pub struct Caller<'a, 'b> {
 
 impl<'a, 'b> Caller<'a, 'b> {
     #[inline(always)]
-    pub fn new(
+    pub(crate) fn new(
         context: &'a mut Context<'b>,
         read_only: bool,
         may_grow: bool,
@@ -146,23 +146,23 @@ impl<'a, 'b> Caller<'a, 'b> {
         }
     }
 
-    pub fn limit_slots(&mut self, rule: SlotRule) {
+    pub(crate) fn limit_slots(&mut self, rule: SlotRule) {
         self.slot_rule = Some(rule);
     }
 
     /// Whether the script may change replicated state.
-    pub fn may_write(&self) -> bool {
+    pub(crate) fn may_write(&self) -> bool {
         !self.read_only
     }
 
     /// Why a command has aborted the script. Retrying in a fresh state would not help.
-    pub fn abort(&self) -> Option<Stop> {
+    pub(crate) fn abort(&self) -> Option<Stop> {
         self.abort
     }
 
     /// Whether the script may keep its writes, given that its client must get the result.
     #[inline]
-    pub fn can_reply(&mut self) -> bool {
+    pub(crate) fn can_reply(&mut self) -> bool {
         !self.must_reply() || self.context.charge_result(self.result_bytes)
     }
 
@@ -179,7 +179,7 @@ impl<'a, 'b> Caller<'a, 'b> {
     }
 
     /// In a second run: limits the next command to what Lua has left of the budget.
-    pub fn limit_command(&mut self, arguments: usize, lua_bytes: usize) {
+    pub(crate) fn limit_command(&mut self, arguments: usize, lua_bytes: usize) {
         let Some(budget) = &mut self.cleanup else { return };
         self.share_bytes = budget.begin_command(self.context, arguments, lua_bytes);
         self.reply.buffer.clear();
@@ -189,7 +189,7 @@ impl<'a, 'b> Caller<'a, 'b> {
 
     /// In a second run: the size to which Lua may grow after the last command. Aborts the script if
     /// Lua is larger already.
-    pub fn lua_bytes_max(&mut self, lua_bytes: usize) -> usize {
+    pub(crate) fn lua_bytes_max(&mut self, lua_bytes: usize) -> usize {
         let (keyspace, reply_bytes) = (&*self.context.keyspace, self.reply.buffer.len());
         let bytes_max = self.cleanup.map_or(0, |it| it.lua_bytes_max(keyspace, reply_bytes));
         if lua_bytes > bytes_max {
@@ -199,7 +199,7 @@ impl<'a, 'b> Caller<'a, 'b> {
     }
 
     /// After a second run: whether the script may keep its writes.
-    pub fn has_cleaned_up(&self, lua_bytes: usize) -> bool {
+    pub(crate) fn has_cleaned_up(&self, lua_bytes: usize) -> bool {
         let may_commit =
             |it: CleanupBudget| it.may_commit(self.context.keyspace, lua_bytes, self.result_bytes);
         !self.has_checkpoint || self.cleanup.is_some_and(may_commit)
@@ -208,7 +208,7 @@ impl<'a, 'b> Caller<'a, 'b> {
     /// Limits the next command to the memory that Lua has left, in equal parts for its arguments,
     /// changes and reply. Returns the usual limits.
     #[cold]
-    pub fn narrow_command(&mut self, left: usize) -> (usize, ReplyBound) {
+    pub(crate) fn narrow_command(&mut self, left: usize) -> (usize, ReplyBound) {
         let (room, usual) = ((left / 3).max(COMMAND_GROWTH_BYTES), self.share_bytes);
         (self.context.request.room_max, self.share_bytes) = (Some(room), usual.min(room));
         let bound = self.reply.set_bound(ReplyBound::None);
@@ -217,14 +217,14 @@ impl<'a, 'b> Caller<'a, 'b> {
         (usual, bound)
     }
 
-    pub fn restore_command_limits(&mut self, (share_bytes, bound): (usize, ReplyBound)) {
+    pub(crate) fn restore_command_limits(&mut self, (share_bytes, bound): (usize, ReplyBound)) {
         (self.context.request.room_max, self.share_bytes) = (None, share_bytes);
         self.reply.set_bound(bound);
     }
 
     /// Lets Lua borrow the memory that the commands so far and a reply of this size have left.
     /// Aborts the script if it has borrowed more already.
-    pub fn lend_to(&mut self, footprint: &Footprint, reply_bytes: usize) {
+    pub(crate) fn lend_to(&mut self, footprint: &Footprint, reply_bytes: usize) {
         self.longest_reply = self.longest_reply.max(reply_bytes);
         footprint.set_available(match self.cleanup {
             Some(budget) => budget.footprint_max(self.context.keyspace, reply_bytes),
@@ -236,25 +236,25 @@ impl<'a, 'b> Caller<'a, 'b> {
     }
 
     /// Precedes an allocation by Lua. The reply to a command or the script's result may follow.
-    pub fn make_room(&mut self, host: &Host, bytes: usize) {
+    pub(crate) fn make_room(&mut self, host: &Host, bytes: usize) {
         let left = host.footprint().and_then(Footprint::left).unwrap_or(SCRIPT_MEMORY_MAX);
         self.context.make_room(bytes, self.share_bytes.min(left));
     }
 
     /// Like [`Self::can_reply`], for the memory that Lua has left.
-    pub fn can_reply_in(&self, left: usize) -> bool {
+    pub(crate) fn can_reply_in(&self, left: usize) -> bool {
         !self.must_reply() || self.result_bytes <= (left / 2).max(COMMAND_GROWTH_BYTES)
     }
 
     /// Makes the next script see a later TIME. A script that is rolled back leaves no trace.
     #[inline]
-    pub fn advance_time(&mut self, is_stopped: bool) {
+    pub(crate) fn advance_time(&mut self, is_stopped: bool) {
         self.context.advance_script_time(self.time.filter(|_| !is_stopped), !self.has_checkpoint);
     }
 
     /// Ends the script. Returns the buffers, unless they have grown large.
     #[inline(always)]
-    pub fn end(self, is_stopped: bool) -> Buffers {
+    pub(crate) fn end(self, is_stopped: bool) -> Buffers {
         fn emptied<T>(mut buffer: Vec<T>) -> Vec<T> {
             buffer.clear();
             buffer.shrink_to(BUFFER_KEPT);
@@ -281,42 +281,42 @@ impl<'a, 'b> Caller<'a, 'b> {
     }
 
     /// Prepares to restart the script, dropping any reply it has written after `start`.
-    pub fn restart(&mut self, start: usize) {
+    pub(crate) fn restart(&mut self, start: usize) {
         self.context.reply.truncate(start);
         self.database = self.context.database;
         (self.replayed, self.result_bytes) = (0, 0);
     }
 
     /// Stops recording replies, since the script will not be restarted again.
-    pub fn stop_recording(&mut self) {
+    pub(crate) fn stop_recording(&mut self) {
         self.records = false;
     }
 
-    pub fn context(&mut self) -> &mut Context<'b> {
+    pub(crate) fn context(&mut self) -> &mut Context<'b> {
         self.context
     }
 
     /// Looks up a command, if it exists at the cluster's level. Older nodes do not know later
     /// commands, and a script must get the same answers on all nodes.
-    pub fn find(&self, name: &[u8]) -> Option<CommandId> {
+    pub(crate) fn find(&self, name: &[u8]) -> Option<CommandId> {
         lookup(name).filter(|id| spec(*id).level <= self.context.level)
     }
 
     /// Like [`Self::find`], but also checks the subcommand and the number of arguments.
-    pub fn find_valid(&self, args: &[&[u8]]) -> Option<CommandId> {
+    pub(crate) fn find_valid(&self, args: &[&[u8]]) -> Option<CommandId> {
         let is_valid = |id: &_| resolve_at(spec(*id), &args[1..], self.context.level).is_ok();
         self.find(args[0]).filter(is_valid)
     }
 
     /// Whether the client that runs the script may run this command itself.
-    pub fn is_permitted(&self, id: CommandId, args: &[&[u8]]) -> bool {
+    pub(crate) fn is_permitted(&self, id: CommandId, args: &[&[u8]]) -> bool {
         let user = &self.context.request.user;
         let site = self.context.call_site(self.database);
         user.as_ref().is_none_or(|user| user.check_at(site, id, args).is_ok())
     }
 
     /// The reply to the last command.
-    pub fn reply(&self) -> &[u8] {
+    pub(crate) fn reply(&self) -> &[u8] {
         match &self.replayed_reply {
             Some(place) => &self.recorded[place.clone()],
             None => &self.reply.buffer,
@@ -324,14 +324,14 @@ impl<'a, 'b> Caller<'a, 'b> {
     }
 
     /// Answers the script without running a command.
-    pub fn answer_with(&mut self, write: impl FnOnce(&mut Reply)) {
+    pub(crate) fn answer_with(&mut self, write: impl FnOnce(&mut Reply)) {
         self.replayed_reply = None;
         self.reply.buffer.clear();
         write(&mut self.reply);
     }
 
     /// Runs a command or replays its recorded reply. [`Caller::reply`] returns the result.
-    pub fn run(&mut self, host: &Host, args: &[&[u8]]) -> mlua::Result<()> {
+    pub(crate) fn run(&mut self, host: &Host, args: &[&[u8]]) -> mlua::Result<()> {
         if let Some(stop) = self.abort {
             return Err(host.stop(stop));
         }
@@ -541,7 +541,7 @@ impl<'a, 'b> Caller<'a, 'b> {
 
 /// About the size of a value in a reply, whatever the protocol, if it has a text of `len` bytes.
 #[inline]
-pub const fn value_bytes(len: usize) -> usize {
+pub(crate) const fn value_bytes(len: usize) -> usize {
     8 + len
 }
 
@@ -563,7 +563,7 @@ fn cost_of(reply: &[u8]) -> u64 {
 
 /// Checks whether a script may run a command at all. Every command of every script passes through
 /// here.
-pub fn check_call(
+pub(crate) fn check_call(
     context: &mut Context<'_>,
     (id, spec): (CommandId, &CommandSpec),
     (database, words): (u8, &[&[u8]]),
@@ -607,7 +607,7 @@ const AFTER_OWN_REPLY: CommandError = CommandError::text(
 const UNKNOWN: CommandError = CommandError::text("ERR Unknown Redis command called from script");
 const ARITY: CommandError =
     CommandError::text("ERR Wrong number of args calling Redis command from script");
-pub const NOT_ALLOWED: CommandError =
+pub(crate) const NOT_ALLOWED: CommandError =
     CommandError::text("ERR This Redis command is not allowed from script");
 const READ_ONLY: CommandError =
     CommandError::text("ERR Write commands are not allowed from read-only scripts.");

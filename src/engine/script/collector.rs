@@ -13,7 +13,7 @@ use crate::sys::lua::arena;
 const GARBAGE_SHARE: usize = 5;
 
 /// Schedules garbage collection while a script runs.
-pub struct Collector {
+pub(crate) struct Collector {
     strengthen: Function,
     weaken: Function,
     /// Memory in use at the last check, and the threshold for the next collection.
@@ -30,7 +30,7 @@ pub struct Collector {
 }
 
 impl Collector {
-    pub fn new(prelude: &Table, limits: &Limits) -> mlua::Result<Self> {
+    pub(crate) fn new(prelude: &Table, limits: &Limits) -> mlua::Result<Self> {
         Ok(Self {
             strengthen: prelude.get("strengthen")?,
             weaken: prelude.get("weaken")?,
@@ -53,7 +53,7 @@ impl Collector {
 }
 
 /// Changes the memory limit of the running script, and reschedules the next collection.
-pub fn set_limit(lua: &Lua, bytes: usize) {
+pub(crate) fn set_limit(lua: &Lua, bytes: usize) {
     lua.set_memory_limit(bytes).expect("invariant: the state uses our allocator");
     if let Some(collector) = lua.app_data_ref::<Collector>() {
         collector.limit.store(bytes, Ordering::Relaxed);
@@ -63,7 +63,7 @@ pub fn set_limit(lua: &Lua, bytes: usize) {
 }
 
 /// Charges for the memory allocated since the last check, and collects garbage when it is time.
-pub fn check_memory(lua: &Lua, host: &Host) -> mlua::Result<()> {
+pub(crate) fn check_memory(lua: &Lua, host: &Host) -> mlua::Result<()> {
     let Some(collector) = lua.app_data_ref::<Collector>() else { return Ok(()) };
     let held = lua.used_memory();
     let before = collector.held.swap(held, Ordering::Relaxed);

@@ -19,14 +19,14 @@ const PLAIN_INTEGERS: f64 = 1e14;
 const FLOAT_WORK: usize = 100;
 
 /// Returns the number as an integer if both print the same in Lua. This excludes -0.
-pub fn plain_integer(number: f64) -> Option<i64> {
+pub(crate) fn plain_integer(number: f64) -> Option<i64> {
     let integer = number as i64;
     let is_same = (integer as f64).to_bits() == number.to_bits();
     (is_same && number.abs() < PLAIN_INTEGERS).then_some(integer)
 }
 
 /// Formats a number as a command argument.
-pub fn format_argument(out: &mut Vec<u8>, number: f64) {
+pub(crate) fn format_argument(out: &mut Vec<u8>, number: f64) {
     if plain_integer(number).is_some() {
         return format_number(out, number);
     }
@@ -39,7 +39,7 @@ pub fn format_argument(out: &mut Vec<u8>, number: f64) {
 }
 
 /// Formats a double like `%.17g`.
-pub fn format_number(out: &mut Vec<u8>, number: f64) {
+pub(crate) fn format_number(out: &mut Vec<u8>, number: f64) {
     if let Some(integer) = plain_integer(number) {
         return out.extend_from_slice(itoa::Buffer::new().format(integer).as_bytes());
     }
@@ -69,13 +69,13 @@ pub fn format_number(out: &mut Vec<u8>, number: f64) {
 }
 
 /// Writes the result of a script as its reply.
-pub struct Writer<'a> {
-    pub reply: &'a mut Reply,
-    pub host: &'a Host,
+pub(crate) struct Writer<'a> {
+    pub(crate) reply: &'a mut Reply,
+    pub(crate) host: &'a Host,
     /// Returns the keys of a table in order.
-    pub keys_of: &'a Function,
+    pub(crate) keys_of: &'a Function,
     /// The sum of [`value_bytes`] over what has been written.
-    pub bytes: usize,
+    pub(crate) bytes: usize,
 }
 
 /// The reply type that a table represents.
@@ -104,7 +104,7 @@ impl Tagged {
 
 impl Writer<'_> {
     /// The error text, if the script's return value is an error reply.
-    pub fn error_of(value: &Value) -> mlua::Result<Option<Vec<u8>>> {
+    pub(crate) fn error_of(value: &Value) -> mlua::Result<Option<Vec<u8>>> {
         let Value::Table(table) = value else { return Ok(None) };
         Ok(match tag_of(table)? {
             Tagged::Error(text) => Some(text),
@@ -112,7 +112,7 @@ impl Writer<'_> {
         })
     }
 
-    pub fn write(&mut self, value: &Value) -> mlua::Result<()> {
+    pub(crate) fn write(&mut self, value: &Value) -> mlua::Result<()> {
         self.write_at(value, 0)
     }
 
@@ -187,7 +187,7 @@ impl Writer<'_> {
 }
 
 /// Converts like a C cast from double to a 64-bit integer on x86.
-pub fn truncate(number: f64) -> i64 {
+pub(crate) fn truncate(number: f64) -> i64 {
     let range = -9_223_372_036_854_775_808.0..9_223_372_036_854_775_808.0;
     if range.contains(&number) { number as i64 } else { i64::MIN }
 }

@@ -15,7 +15,7 @@ use crate::sys::lua::{Bridge, End, Service, Token};
 
 /// The functions of the `redis` table that use the bridge, indexed by their bridge number.
 const FUNCTIONS: [&str; 3] = ["call", "pcall", "acl_check_cmd"];
-pub const CALL: u8 = 0;
+pub(crate) const CALL: u8 = 0;
 const ASK: u8 = 2;
 
 /// Runs before the prelude in the kept state. A script that dumps a function, or uses a host
@@ -30,7 +30,7 @@ function coroutine.create(body)
 end";
 
 /// A Lua state's entry points for scripts and functions.
-pub struct Direct {
+pub(crate) struct Direct {
     bridge: Bridge,
     /// Lua functions that run a script and a library function, respectively.
     enter: Function,
@@ -41,7 +41,7 @@ pub struct Direct {
 }
 
 /// Prepares the kept state. Called before the prelude.
-pub fn prepare(lua: &Lua, host: &Host) -> mlua::Result<()> {
+pub(crate) fn prepare(lua: &Lua, host: &Host) -> mlua::Result<()> {
     let host = host.clone();
     let give_up =
         lua.create_function(move |_, (): ()| -> mlua::Result<()> { Err(host.stop(Stop::Memory)) })?;
@@ -50,7 +50,12 @@ pub fn prepare(lua: &Lua, host: &Host) -> mlua::Result<()> {
 
 impl Direct {
     /// Collects the entry points exported by the prelude and the library environment.
-    pub fn new(lua: &Lua, api: &Table, prelude: &Table, library: &Table) -> mlua::Result<Self> {
+    pub(crate) fn new(
+        lua: &Lua,
+        api: &Table,
+        prelude: &Table,
+        library: &Table,
+    ) -> mlua::Result<Self> {
         let (bridge, functions) = Bridge::new::<{ FUNCTIONS.len() }>(lua)?;
         let redis: Table = prelude.get("redis")?;
         let server: Table = api.get("server")?;
@@ -69,7 +74,7 @@ impl Direct {
 
     /// Runs a script, or the named function of a library, and writes its reply. `frozen` is the
     /// entry point of a library that need not run first.
-    pub fn run(
+    pub(crate) fn run(
         &self,
         lua: &Lua,
         (host, caller): (&Host, &mut Caller<'_, '_>),
@@ -98,15 +103,15 @@ impl Direct {
     }
 
     /// The library callback that was called last, if any.
-    pub fn last_called(&self) -> mlua::Result<Option<Function>> {
+    pub(crate) fn last_called(&self) -> mlua::Result<Option<Function>> {
         self.last_called.call(())
     }
 }
 
 /// One script's traffic over the bridge.
-pub struct Exchange<'r, 'a, 'b> {
-    pub caller: &'r mut Caller<'a, 'b>,
-    pub host: &'r Host,
+pub(crate) struct Exchange<'r, 'a, 'b> {
+    pub(crate) caller: &'r mut Caller<'a, 'b>,
+    pub(crate) host: &'r Host,
     /// Read offset into the last command's reply.
     at: usize,
     step: Step,
@@ -142,7 +147,7 @@ const NO_COMMAND: &str = "ERR Invalid command passed to redis.acl_check_cmd()";
 const STOPPED: &str = "ERR stopped";
 
 impl<'r, 'a, 'b> Exchange<'r, 'a, 'b> {
-    pub fn new(host: &'r Host, caller: &'r mut Caller<'a, 'b>) -> Self {
+    pub(crate) fn new(host: &'r Host, caller: &'r mut Caller<'a, 'b>) -> Self {
         Self { caller, host, at: 0, step: Step::Value, owed: 0 }
     }
 

@@ -13,7 +13,7 @@ const NO_MEMORY: &str = "not enough memory";
 /// Errors are not attributed to a chunk to which `loadstring` has given the name of host functions.
 const HOST_NAME: &str = "=[C]";
 
-pub fn is_memory(error: &Error) -> bool {
+pub(crate) fn is_memory(error: &Error) -> bool {
     match error {
         Error::MemoryError(_) => true,
         Error::CallbackError { cause, .. } => is_memory(cause),
@@ -23,7 +23,7 @@ pub fn is_memory(error: &Error) -> bool {
 
 /// Whether the error aborts the script: either an allocation failed, or the kept state hit a depth
 /// limit that may differ in a fresh state.
-pub fn is_final(host: &Host, raised: &Value) -> bool {
+pub(crate) fn is_final(host: &Host, raised: &Value) -> bool {
     if let Value::String(text) = raised {
         sys::lua::count(text.as_bytes().len() / 16);
     }
@@ -36,13 +36,13 @@ pub fn is_final(host: &Host, raised: &Value) -> bool {
 }
 
 /// Whether a Lua error message is about excessive nesting.
-pub fn is_about_depth(message: &[u8]) -> bool {
+pub(crate) fn is_about_depth(message: &[u8]) -> bool {
     let known = ["stack overflow", "error in error handling", "too many syntax levels"];
     known.iter().any(|text| memchr::memmem::find(message, text.as_bytes()).is_some())
 }
 
 /// Converts the error that ended a script into a table with its text and source position.
-pub fn failure(lua: &Lua, error: Value) -> mlua::Result<Table> {
+pub(crate) fn failure(lua: &Lua, error: Value) -> mlua::Result<Table> {
     if let Some(host) = lua.app_data_ref::<Host>()
         && is_final(&host, &error)
     {
@@ -76,7 +76,7 @@ pub fn failure(lua: &Lua, error: Value) -> mlua::Result<Table> {
 }
 
 /// The text of a raised value.
-pub fn message_of(lua: &Lua, error: &Value) -> Vec<u8> {
+pub(crate) fn message_of(lua: &Lua, error: &Value) -> Vec<u8> {
     match error {
         Value::Nil => b"nil".to_vec(),
         Value::Boolean(value) => value.to_string().into_bytes(),
@@ -100,7 +100,7 @@ pub fn message_of(lua: &Lua, error: &Value) -> Vec<u8> {
     }
 }
 
-pub fn cause_of(error: &Error) -> String {
+pub(crate) fn cause_of(error: &Error) -> String {
     match error {
         Error::CallbackError { cause, .. } => cause_of(cause),
         Error::RuntimeError(text) => text.clone(),

@@ -15,10 +15,10 @@ use crate::sys::lua::arena::Footprint;
 use crate::sys::lua::{Service, Token};
 
 /// Updates the limits before and after each command.
-pub struct FreshExchange<'e, 'r, 'a, 'b> {
-    pub inner: &'e mut Exchange<'r, 'a, 'b>,
-    pub lua: &'e Lua,
-    pub footprint: &'e Footprint,
+pub(crate) struct FreshExchange<'e, 'r, 'a, 'b> {
+    pub(crate) inner: &'e mut Exchange<'r, 'a, 'b>,
+    pub(crate) lua: &'e Lua,
+    pub(crate) footprint: &'e Footprint,
 }
 
 impl Service for FreshExchange<'_, '_, '_, '_> {

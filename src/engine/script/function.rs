@@ -18,7 +18,7 @@ const NO_NAME: CommandError = CommandError::text(
 
 /// FCALL and FCALL_RO. A library's local variables do not persist between calls: a snapshot
 /// could not include them, nor a rollback restore them.
-pub fn fcall(context: &mut Context<'_>, words: Arguments<'_, '_>, is_ro: bool) -> Outcome {
+pub(crate) fn fcall(context: &mut Context<'_>, words: Arguments<'_, '_>, is_ro: bool) -> Outcome {
     context.local.script_log.note_script();
     let found = context.replicated.scripts.libraries.function(words[0]);
     let (library, function) = found.ok_or(CommandError::text("ERR Function not found"))?;
@@ -47,7 +47,7 @@ pub(crate) fn next_function<'a>(commands: &Commands<'a>) -> Option<&'a [u8]> {
 type Outcome = Result<(), CommandError>;
 
 /// FUNCTION LOAD.
-pub fn load_library(context: &mut Context<'_>, code: &[u8], replaces: bool) -> Outcome {
+pub(crate) fn load_library(context: &mut Context<'_>, code: &[u8], replaces: bool) -> Outcome {
     let name = name_of(code)?;
     if !replaces && context.replicated.scripts.libraries.get(name.as_bytes()).is_some() {
         return Err(CommandError::Text(format!("ERR Library '{name}' already exists").into()));
@@ -118,14 +118,14 @@ fn check_replacement(context: &Context<'_>, new: &Libraries) -> Outcome {
 
 /// What FUNCTION RESTORE does with the existing libraries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RestorePolicy {
+pub(crate) enum RestorePolicy {
     Flush,
     Append,
     Replace,
 }
 
 /// FUNCTION RESTORE. Restores either the whole payload or nothing.
-pub fn restore(context: &mut Context<'_>, payload: &[u8], policy: RestorePolicy) -> Outcome {
+pub(crate) fn restore(context: &mut Context<'_>, payload: &[u8], policy: RestorePolicy) -> Outcome {
     let restored = read_payload(context, payload)?;
     let mut all = match policy {
         RestorePolicy::Flush => Libraries::default(),
@@ -148,7 +148,7 @@ pub fn restore(context: &mut Context<'_>, payload: &[u8], policy: RestorePolicy)
 }
 
 /// FUNCTION DUMP.
-pub fn payload_of(libraries: &Libraries) -> Vec<u8> {
+pub(crate) fn payload_of(libraries: &Libraries) -> Vec<u8> {
     let codes: Vec<_> = libraries.iter().map(|it| portable::for_redis(&it.code)).collect();
     rdb::dump_libraries(codes.iter().map(|code| &**code))
 }

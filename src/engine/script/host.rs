@@ -10,7 +10,7 @@ use crate::sys::{self, lua::arena::Footprint};
 
 /// Why a script was stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Stop {
+pub(crate) enum Stop {
     #[error("ERR Script was stopped: it has run for too many instructions")]
     Instructions,
     #[error("ERR Script was stopped: it needs too much memory")]
@@ -25,19 +25,19 @@ pub enum Stop {
 
 /// The running script.
 #[derive(Clone, Copy, Debug)]
-pub struct Running {
-    pub is_of_library: bool,
+pub(crate) struct Running {
+    pub(crate) is_of_library: bool,
     /// A single node may kill a script only if it cannot change replicated state.
-    pub may_write: bool,
+    pub(crate) may_write: bool,
 }
 
 /// Called periodically while a script runs, and with `None` afterwards. Returns whether to kill the
 /// script.
-pub type Look = fn(Option<Running>) -> bool;
+pub(crate) type Look = fn(Option<Running>) -> bool;
 
 /// A handle to the shared state. Clones refer to the same state.
 #[derive(Clone, Debug)]
-pub struct Host(Arc<State>);
+pub(crate) struct Host(Arc<State>);
 
 /// Only one thread uses this at a time, so the atomics need no ordering.
 #[derive(Debug, Default)]
@@ -82,33 +82,33 @@ const MASK: u64 = (1 << 48) - 1;
 const SEED_LOW: u64 = 0x330e;
 
 impl Host {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(Arc::new(State { spare_memory: usize::MAX.into(), ..State::default() }))
     }
 
     /// The amount from which the limits on allocations outside Lua are derived. It is the same in
     /// the kept state and in a fresh one, until that begins to borrow.
-    pub fn spare_memory(&self) -> usize {
+    pub(crate) fn spare_memory(&self) -> usize {
         let left = self.footprint().and_then(Footprint::left);
         self.0.spare_memory.load(Ordering::Relaxed).min(left.unwrap_or(usize::MAX))
     }
 
     #[inline]
-    pub fn footprint(&self) -> Option<&Footprint> {
+    pub(crate) fn footprint(&self) -> Option<&Footprint> {
         self.0.footprint.get().map(Arc::as_ref)
     }
 
     /// Starts to track the footprint of a state that may take `own` bytes without borrowing.
-    pub fn add_footprint(&self, own: usize) -> Arc<Footprint> {
+    pub(crate) fn add_footprint(&self, own: usize) -> Arc<Footprint> {
         Arc::clone(self.0.footprint.get_or_init(|| Arc::new(Footprint::new(own))))
     }
 
-    pub fn set_spare_memory(&self, bytes: Option<usize>) {
+    pub(crate) fn set_spare_memory(&self, bytes: Option<usize>) {
         self.0.spare_memory.store(bytes.unwrap_or(usize::MAX), Ordering::Relaxed);
     }
 
     /// Resets the state for a new script.
-    pub fn begin(&self, instructions: u64, seed: u64, now_ms: Millis) {
+    pub(crate) fn begin(&self, instructions: u64, seed: u64, now_ms: Millis) {
         self.0.left.store(instructions, Ordering::Relaxed);
         self.0.has_read_clock.store(false, Ordering::Relaxed);
         self.0.stopped.store(0, Ordering::Relaxed);
@@ -117,13 +117,13 @@ impl Host {
         self.set_protocol(Protocol::Resp2);
     }
 
-    pub fn set_running(&self, running: Running) {
+    pub(crate) fn set_running(&self, running: Running) {
         self.0.is_of_library.store(running.is_of_library, Ordering::Relaxed);
         self.0.may_write.store(running.may_write, Ordering::Relaxed);
     }
 
     /// Reports the running script to the node, which may kill it.
-    pub fn show(&self, look: Look) -> mlua::Result<()> {
+    pub(crate) fn show(&self, look: Look) -> mlua::Result<()> {
         let is_of_library = self.0.is_of_library.load(Ordering::Relaxed);
         let may_write = self.0.may_write.load(Ordering::Relaxed);
         let is_killed = look(Some(Running { is_of_library, may_write })) && !may_write;
@@ -131,33 +131,33 @@ impl Host {
     }
 
     /// The protocol of the replies that the script receives.
-    pub fn protocol(&self) -> Protocol {
+    pub(crate) fn protocol(&self) -> Protocol {
         match self.0.is_resp3.load(Ordering::Relaxed) {
             true => Protocol::Resp3,
             false => Protocol::Resp2,
         }
     }
 
-    pub fn set_protocol(&self, protocol: Protocol) {
+    pub(crate) fn set_protocol(&self, protocol: Protocol) {
         self.0.is_resp3.store(protocol == Protocol::Resp3, Ordering::Relaxed);
     }
 
     /// From now on, retry a script in a fresh state instead of failing it, whenever the point of
     /// failure might differ there.
-    pub fn defer_to_fresh(&self) {
+    pub(crate) fn defer_to_fresh(&self) {
         self.0.defers_to_fresh.store(true, Ordering::Relaxed);
     }
 
-    pub fn defers_to_fresh(&self) -> bool {
+    pub(crate) fn defers_to_fresh(&self) -> bool {
         self.0.defers_to_fresh.load(Ordering::Relaxed)
     }
 
-    pub fn note_logged(&self) {
+    pub(crate) fn note_logged(&self) {
         self.0.has_logged.store(true, Ordering::Relaxed);
     }
 
     /// Whether anything was logged since the last call.
-    pub fn take_logged(&self) -> bool {
+    pub(crate) fn take_logged(&self) -> bool {
         let has_logged = self.0.has_logged.load(Ordering::Relaxed);
         self.0.has_logged.store(false, Ordering::Relaxed);
         has_logged
@@ -165,7 +165,7 @@ impl Host {
 
     /// Implements `os.clock`: the time of the log entry in seconds, plus the steps since the
     /// script's first call. Only a fresh state counts those exactly alike on all nodes.
-    pub fn clock(&self) -> mlua::Result<f64> {
+    pub(crate) fn clock(&self) -> mlua::Result<f64> {
         let start = self.0.now_ms.load(Ordering::Relaxed) as f64 / 1000.0;
         if !self.0.has_read_clock.swap(true, Ordering::Relaxed) {
             self.0.clock_start.store(self.left(), Ordering::Relaxed);
@@ -179,12 +179,12 @@ impl Host {
     }
 
     /// The remaining instruction budget.
-    pub fn left(&self) -> u64 {
+    pub(crate) fn left(&self) -> u64 {
         self.0.left.load(Ordering::Relaxed)
     }
 
     /// Deducts `instructions` from the budget.
-    pub fn charge(&self, instructions: u64) -> mlua::Result<()> {
+    pub(crate) fn charge(&self, instructions: u64) -> mlua::Result<()> {
         let left = self.0.left.load(Ordering::Relaxed);
         self.0.left.store(left.saturating_sub(instructions), Ordering::Relaxed);
         if left < instructions {
@@ -194,7 +194,7 @@ impl Host {
     }
 
     /// Charges for newly allocated bytes, which do not advance the clock.
-    pub fn charge_memory(&self, bytes: usize) -> mlua::Result<()> {
+    pub(crate) fn charge_memory(&self, bytes: usize) -> mlua::Result<()> {
         let steps = bytes as u64 / 16;
         self.charge(steps)?;
         self.0.clock_start.fetch_sub(steps, Ordering::Relaxed);
@@ -202,7 +202,7 @@ impl Host {
     }
 
     /// Charges the work that the meter has counted, and grants the meter the remaining budget.
-    pub fn settle(&self) -> mlua::Result<()> {
+    pub(crate) fn settle(&self) -> mlua::Result<()> {
         if sys::lua::is_exhausted() {
             return Err(self.stop(Stop::Instructions));
         }
@@ -213,14 +213,14 @@ impl Host {
     }
 
     /// Grants the meter the remaining budget, converted at this rate.
-    pub fn grant(&self, work_per_step: u64) {
+    pub(crate) fn grant(&self, work_per_step: u64) {
         self.0.work_per_step.store(work_per_step, Ordering::Relaxed);
         sys::lua::grant(self.left().saturating_mul(work_per_step));
     }
 
     /// Records the size of an error raised by the host. The error stays allocated, outside Lua's
     /// memory limit, until the next garbage collection.
-    pub fn note_error(&self, bytes: usize) {
+    pub(crate) fn note_error(&self, bytes: usize) {
         sys::lua::count(bytes * WORK_PER_ERROR_BYTE);
         self.0.error_bytes.fetch_add(bytes, Ordering::Relaxed);
         // The kept state also counts the errors of earlier scripts, so only a fresh one decides.
@@ -229,16 +229,16 @@ impl Host {
         }
     }
 
-    pub fn error_bytes(&self) -> usize {
+    pub(crate) fn error_bytes(&self) -> usize {
         self.0.error_bytes.load(Ordering::Relaxed)
     }
 
-    pub fn forget_errors(&self) {
+    pub(crate) fn forget_errors(&self) {
         self.0.error_bytes.store(0, Ordering::Relaxed);
     }
 
     /// Stops the script with the returned error, which the script cannot catch.
-    pub fn stop(&self, stop: Stop) -> mlua::Error {
+    pub(crate) fn stop(&self, stop: Stop) -> mlua::Error {
         // Keep the first reason: any failure while a script unwinds is a consequence of it.
         let stop = match sys::lua::interrupt() {
             true => self.stopped().unwrap_or(Stop::Instructions),
@@ -255,7 +255,7 @@ impl Host {
         mlua::Error::external(stop)
     }
 
-    pub fn stopped(&self) -> Option<Stop> {
+    pub(crate) fn stopped(&self) -> Option<Stop> {
         match self.0.stopped.load(Ordering::Relaxed) {
             0 => None,
             1 => Some(Stop::Instructions),
@@ -267,7 +267,7 @@ impl Host {
     }
 
     /// The next 31-bit random number.
-    pub fn draw(&self) -> u32 {
+    pub(crate) fn draw(&self) -> u32 {
         let last = self.0.random.load(Ordering::Relaxed);
         let next = last.wrapping_mul(MULTIPLIER).wrapping_add(INCREMENT) & MASK;
         self.0.random.store(next, Ordering::Relaxed);
@@ -275,7 +275,7 @@ impl Host {
     }
 
     /// Seeds the generator like `srand48`.
-    pub fn seed(&self, seed: u32) {
+    pub(crate) fn seed(&self, seed: u32) {
         self.0.random.store(u64::from(seed) << 16 | SEED_LOW, Ordering::Relaxed);
     }
 }

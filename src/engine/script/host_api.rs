@@ -19,7 +19,7 @@ const LOG_LINES_MAX: usize = 100;
 const LOG_LINE_BYTES_MAX: usize = 4096;
 
 /// The functions and values that the prelude gets from the host.
-pub fn host_api(lua: &Lua, host: &Host) -> mlua::Result<Table> {
+pub(crate) fn host_api(lua: &Lua, host: &Host) -> mlua::Result<Table> {
     let api = lua.create_table()?;
     add_limits(lua, host, &api)?;
     let globals = lua.globals();

@@ -74,17 +74,16 @@ mod vm;
 
 use std::ops::RangeInclusive;
 
-pub use crate::engine::state::scripts::cache::{Script, ScriptOrigin, Scripts, Sha};
-pub use crate::engine::state::scripts::library::{
-    Libraries, Library, LibraryError, LibraryFunction,
-};
-pub use crate::engine::state::scripts::shebang::{
+pub use crate::engine::state::scripts::cache::Sha;
+pub(crate) use crate::engine::state::scripts::cache::{Script, ScriptOrigin};
+pub(crate) use crate::engine::state::scripts::library::{Libraries, Library, LibraryFunction};
+pub(crate) use crate::engine::state::scripts::shebang::{
     NAMES as FLAG_NAMES, ScriptFlags, says_it_only_reads,
 };
 pub(crate) use commands::NOT_BUSY;
 pub(crate) use function::next_function;
-pub use function::{RestorePolicy, fcall, load_library, payload_of, restore};
-pub use host::{Look, Running};
+pub(crate) use function::{RestorePolicy, fcall, load_library, payload_of, restore};
+pub(crate) use host::{Look, Running};
 
 use crate::base::limits::{
     LIBRARY_INSTRUCTIONS_MAX, LIBRARY_MEMORY_ALLOTTED, SCRIPT_INSTRUCTIONS_ALLOTTED,
@@ -106,7 +105,7 @@ use slots::SlotRule;
 use vm::{Attempt, Kind, Outcome, Vm};
 
 /// The flags in a script's shebang line, or `None` if that line is invalid.
-pub fn flags_of(source: &[u8]) -> Option<ScriptFlags> {
+pub(crate) fn flags_of(source: &[u8]) -> Option<ScriptFlags> {
     shebang::of_script(source).ok().map(|shebang| shebang.flags)
 }
 
@@ -115,7 +114,7 @@ const ALLOTMENTS_PER_LIMIT: usize = 8;
 
 /// A node's Lua states.
 #[derive(Default)]
-pub struct Runtime {
+pub(crate) struct Runtime {
     /// The kept state, which is reused between scripts.
     warm: Option<Box<Vm>>,
     /// Reused by each script.
@@ -127,20 +126,20 @@ pub struct Runtime {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     /// The instruction limit, unless `script-max-instructions` is lower.
-    pub instructions: u64,
-    pub memory: usize,
+    pub(crate) instructions: u64,
+    pub(crate) memory: usize,
     /// What the objects and holes of a fresh state may take without borrowing; see `fresh`.
-    pub footprint: usize,
+    pub(crate) footprint: usize,
     /// The allotments for the kept state.
-    pub allotted_instructions: u64,
-    pub allotted_memory: usize,
+    pub(crate) allotted_instructions: u64,
+    pub(crate) allotted_memory: usize,
     /// The memory that the cluster can spare for this script, if that limits it.
-    pub spare_memory: Option<usize>,
+    pub(crate) spare_memory: Option<usize>,
     /// The number of VM instructions charged as one.
-    pub instructions_per_step: u32,
-    pub look: Look,
+    pub(crate) instructions_per_step: u32,
+    pub(crate) look: Look,
     /// The `script-evaluator` setting. It may differ between nodes: see `evaluator`.
-    pub uses_evaluator: bool,
+    pub(crate) uses_evaluator: bool,
 }
 
 impl Default for Limits {
@@ -215,13 +214,13 @@ impl Limits {
 
 impl Runtime {
     /// Precondition: no script has run yet.
-    pub fn show_scripts_to(&mut self, look: Look) {
+    pub(crate) fn show_scripts_to(&mut self, look: Look) {
         self.limits.look = look;
     }
 
     /// Turns the bytecode evaluator on or off. Cheap if nothing changes.
     #[inline]
-    pub fn set_evaluator(&mut self, is_enabled: bool) {
+    pub(crate) fn set_evaluator(&mut self, is_enabled: bool) {
         if self.limits.uses_evaluator != is_enabled {
             self.limits.uses_evaluator = is_enabled;
             // The kept state prepares a script for the evaluator when it compiles it.
@@ -230,7 +229,7 @@ impl Runtime {
     }
 
     /// The memory used by the kept state.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.warm.as_ref().map_or(0, |vm| vm.bytes())
     }
 
@@ -240,7 +239,7 @@ impl Runtime {
     }
 
     /// Drops the kept state with all compiled functions.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.warm = None;
     }
 
@@ -364,7 +363,7 @@ const NO_GROWTH: CommandError = CommandError::text(
 );
 
 /// EVAL and EVAL_RO.
-pub fn eval(
+pub(crate) fn eval(
     context: &mut Context<'_>,
     arguments: &[&[u8]],
     read_only: bool,
@@ -388,7 +387,7 @@ pub fn eval(
 }
 
 /// EVALSHA and EVALSHA_RO.
-pub fn evalsha(
+pub(crate) fn evalsha(
     context: &mut Context<'_>,
     arguments: &[&[u8]],
     read_only: bool,
@@ -410,7 +409,7 @@ pub fn evalsha(
 }
 
 /// SCRIPT LOAD.
-pub fn load(context: &mut Context<'_>, source: &[u8]) -> Result<(), CommandError> {
+pub(crate) fn load(context: &mut Context<'_>, source: &[u8]) -> Result<(), CommandError> {
     let sha = Sha::of(source);
     if !context.replicated.scripts.keep(&sha) {
         let flags = check(context, sha, source)?;

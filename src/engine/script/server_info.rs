@@ -18,7 +18,7 @@ type Result = std::result::Result<(), CommandError>;
 
 /// Answers a command that the node would normally answer. `args` is the whole command, and `name`
 /// is its subcommand's name, or its own if it has no subcommand.
-pub fn answer(
+pub(crate) fn answer(
     context: &Context<'_>,
     command: NodeCommand,
     name: &str,

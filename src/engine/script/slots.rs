@@ -17,7 +17,7 @@ const ALL_SHARDS: CommandError = CommandError::text(
 );
 
 #[derive(Clone, Copy)]
-pub enum SlotRule {
+pub(crate) enum SlotRule {
     /// Any slot that the shard serves.
     Served,
     /// Only one: that of the declared keys, or else of the first key that the script accesses.
@@ -27,7 +27,12 @@ pub enum SlotRule {
 impl SlotRule {
     /// With `plain-clients`, a script must ask for the keys that merely happen to share its shard,
     /// since it would break at the next rebalancing.
-    pub fn new(flags: ScriptFlags, layout: Layout, database: u8, declared_keys: &[&[u8]]) -> Self {
+    pub(crate) fn new(
+        flags: ScriptFlags,
+        layout: Layout,
+        database: u8,
+        declared_keys: &[&[u8]],
+    ) -> Self {
         if flags.contains(ScriptFlags::ALLOW_CROSS_SLOT_KEYS)
             || flags.contains(ScriptFlags::NO_SHEBANG) && !layout.is_plain()
         {
@@ -39,7 +44,7 @@ impl SlotRule {
     }
 
     /// Checks a command of the script. `arguments` excludes its name.
-    pub fn check(
+    pub(crate) fn check(
         &mut self,
         sharding: &Sharding,
         (id, database): (CommandId, u8),

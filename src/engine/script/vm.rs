@@ -44,11 +44,11 @@ const LIBRARY: &str = concat!(
 );
 
 /// Script errors are never attributed to chunks with this name.
-pub const PRELUDE_NAME: &str = "=prelude";
+pub(crate) const PRELUDE_NAME: &str = "=prelude";
 
 /// The kinds of Lua state. A script has the same outcome in each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// Reused between scripts, and limited to the allotments.
     Kept,
     /// Used for a single run, with the real limits.
@@ -84,7 +84,7 @@ const GARBAGE_KEPT: usize = 1 << 20;
 /// What a compiled function takes outside Lua.
 const COMPILED_BYTES: usize = 128;
 
-pub struct Vm {
+pub(crate) struct Vm {
     lua: Lua,
     meter: Meter,
     host: Host,
@@ -136,13 +136,13 @@ struct Frozen {
 }
 
 /// The outcome of one run.
-pub enum Attempt {
+pub(crate) enum Attempt {
     Done(Outcome),
     /// The run exceeded this state's limits.
     Exceeded(Stop),
 }
 
-pub enum Outcome {
+pub(crate) enum Outcome {
     Replied,
     /// The functions that a library has registered.
     Loaded(Vec<LibraryFunction>),
@@ -157,7 +157,7 @@ const LIBRARY_NAME: &str = "@user_function";
 const CREATED: &str = "invariant: a state without limits can be set up";
 
 impl Vm {
-    pub fn new(kind: Kind, limits: Limits) -> Self {
+    pub(crate) fn new(kind: Kind, limits: Limits) -> Self {
         let meter = Meter::default();
         meter.begin();
         let mut vm = Self::create(kind, limits, meter).expect(CREATED);
@@ -223,13 +223,13 @@ impl Vm {
         Ok(vm)
     }
 
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.lua.used_memory()
     }
 
     /// The real memory between runs. The allocator's rounding adds about an eighth.
     #[inline]
-    pub fn footprint(&self) -> usize {
+    pub(crate) fn footprint(&self) -> usize {
         let functions = self.compiled.len() + 2 * self.frozen.len();
         self.held + self.held / 8 + self.program_bytes + COMPILED_BYTES * functions
     }
@@ -237,7 +237,7 @@ impl Vm {
     /// Gives the kept state these memory limits. Returns false if it holds too much for them, and
     /// must be dropped.
     #[inline]
-    pub fn adapt_to(&mut self, limits: &Limits) -> bool {
+    pub(crate) fn adapt_to(&mut self, limits: &Limits) -> bool {
         self.limits.allotted_memory = limits.allotted_memory;
         self.limits.spare_memory = limits.spare_memory;
         if self.footprint() > limits.kept_memory() {
@@ -252,7 +252,12 @@ impl Vm {
     }
 
     /// Runs a script once.
-    pub fn attempt(&mut self, job: &Job<'_>, caller: &mut Caller<'_, '_>, seed: u64) -> Attempt {
+    pub(crate) fn attempt(
+        &mut self,
+        job: &Job<'_>,
+        caller: &mut Caller<'_, '_>,
+        seed: u64,
+    ) -> Attempt {
         let now_ms = caller.context().now_ms;
         self.current = match job {
             Job::Library { .. } => self.limits.of_library(),
@@ -413,12 +418,12 @@ impl Vm {
     }
 
     #[cfg(test)]
-    pub fn program(&self, sha: &Sha) -> Option<&Program> {
+    pub(crate) fn program(&self, sha: &Sha) -> Option<&Program> {
         self.programs.get(sha)
     }
 
     #[cfg(test)]
-    pub fn program_of_function(&self, sha: &Sha, name: &str) -> Option<&Program> {
+    pub(crate) fn program_of_function(&self, sha: &Sha, name: &str) -> Option<&Program> {
         self.frozen.get(sha)?.as_ref()?.programs.get(name)?.as_ref()
     }
 
@@ -680,7 +685,7 @@ fn functions_of(registered: &Table, host: &Host) -> mlua::Result<Vec<LibraryFunc
 
 /// The lines that the script has logged, with their levels.
 #[derive(Default)]
-pub struct Lines(pub Vec<(i64, String)>);
+pub(crate) struct Lines(pub(crate) Vec<(i64, String)>);
 
 /// The environment of scripts.
 struct Environment(Table);
@@ -692,7 +697,7 @@ fn load(lua: &Lua, body: &[u8], name: &str, environment: &Table) -> mlua::Result
 }
 
 /// Implements `loadstring`: returns the function, or nil and an error message.
-pub fn compile(
+pub(crate) fn compile(
     lua: &Lua,
     (source, name): (mlua::String, mlua::String),
 ) -> mlua::Result<(Option<Function>, Option<String>)> {

@@ -48,10 +48,10 @@ pub struct Waiter {
 
 /// Prefixed to the arguments of a blocked XREADGROUP with CLAIM, which can become ready through the
 /// passage of time alone. It is followed by the timeout deadline, then the client's arguments.
-pub const UNTIL: &[u8] = b"UNTIL";
+pub(crate) const UNTIL: &[u8] = b"UNTIL";
 
 /// Parses the deadline that follows [`UNTIL`].
-pub fn end_of_wait(argument: &[u8]) -> Option<Millis> {
+pub(crate) fn end_of_wait(argument: &[u8]) -> Option<Millis> {
     str::from_utf8(argument).ok()?.parse().ok()
 }
 
@@ -84,7 +84,7 @@ pub enum WaitEnd {
 
 /// What happens when a blocked client's deadline passes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Due {
+pub(crate) enum Due {
     Ended,
     /// This blocked client's command must be retried, since enough time may have passed for it to
     /// succeed.
@@ -93,13 +93,13 @@ pub enum Due {
 
 /// Why a client was unblocked without receiving data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unserved {
+pub(crate) enum Unserved {
     TimedOut,
     Unblocked,
 }
 
 /// The reply to a client unblocked by CLIENT UNBLOCK with ERROR.
-pub const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
+pub(crate) const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("ERR too many clients wait for keys")]
@@ -268,12 +268,12 @@ impl BlockedClients {
     }
 
     /// The number of the first client blocked on a key, starting at `from`.
-    pub fn next_of_key(&self, place: &Place, from: u64) -> Option<u64> {
+    pub(crate) fn next_of_key(&self, place: &Place, from: u64) -> Option<u64> {
         self.by_key.get(place)?.range(from..).next().copied()
     }
 
     /// The number of the first client blocked on this lock.
-    pub fn next_for_lock(&self, place: &Place) -> Option<u64> {
+    pub(crate) fn next_for_lock(&self, place: &Place) -> Option<u64> {
         self.by_lock.get(place)?.first().copied()
     }
 
@@ -283,7 +283,7 @@ impl BlockedClients {
     }
 
     /// Whether any XREADGROUP is blocked. Such a client must be unblocked when its key is deleted.
-    pub fn has_group_readers(&self) -> bool {
+    pub(crate) fn has_group_readers(&self) -> bool {
         self.group_readers > 0
     }
 
@@ -292,36 +292,40 @@ impl BlockedClients {
     }
 
     /// All waiters, in arrival order.
-    pub fn waiters(&self) -> &BTreeMap<u64, Waiter> {
+    pub(crate) fn waiters(&self) -> &BTreeMap<u64, Waiter> {
         &self.waiters
     }
 
     /// The names of the waiters' ACL users, by the number of the waiter.
-    pub fn users(&self) -> &BTreeMap<u64, SmallBytes> {
+    pub(crate) fn users(&self) -> &BTreeMap<u64, SmallBytes> {
         &self.users
     }
 
     /// The number of keys that clients are blocked on.
-    pub fn key_count(&self) -> usize {
+    pub(crate) fn key_count(&self) -> usize {
         self.by_key.len() + self.by_lock.len()
     }
 
-    pub fn next_number(&self) -> u64 {
+    pub(crate) fn next_number(&self) -> u64 {
         self.next_number
     }
 
-    pub fn is_waiting(&self, session: SessionId) -> bool {
+    pub(crate) fn is_waiting(&self, session: SessionId) -> bool {
         self.by_session.contains_key(&session)
     }
 
     /// The earliest deadline of any blocked client.
-    pub fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self) -> Option<Millis> {
         self.deadlines.first().map(|(deadline_ms, _)| *deadline_ms)
     }
 
     /// Times out the first client whose deadline has passed at `clock_ms`, unless its command must
     /// be retried instead.
-    pub fn time_out_next(&mut self, keyspace: &mut Keyspace, clock_ms: Millis) -> Option<Due> {
+    pub(crate) fn time_out_next(
+        &mut self,
+        keyspace: &mut Keyspace,
+        clock_ms: Millis,
+    ) -> Option<Due> {
         let (_, number) = *self.deadlines.first().filter(|(at_ms, _)| *at_ms <= clock_ms)?;
         let (end_ms, _) = self.waiters.get(&number)?.end_and_arguments();
         if end_ms > clock_ms {
@@ -344,7 +348,7 @@ impl BlockedClients {
     }
 
     /// Schedules the next retry of a blocked client's command.
-    pub fn put_off(&mut self, number: u64, next_try_ms: Millis) {
+    pub(crate) fn put_off(&mut self, number: u64, next_try_ms: Millis) {
         let Some(waiter) = self.waiters.get_mut(&number) else { return };
         self.deadlines.remove(&(waiter.deadline_ms, number));
         waiter.deadline_ms = next_try_ms;
@@ -354,7 +358,7 @@ impl BlockedClients {
     }
 
     /// Unblocks a session. Returns whether it was blocked.
-    pub fn end_session(
+    pub(crate) fn end_session(
         &mut self,
         keyspace: &mut Keyspace,
         session: SessionId,
@@ -376,7 +380,7 @@ impl BlockedClients {
 
     /// Skips all blocked clients of a member and returns their number. If the member is in fact
     /// alive, they block again with their full timeout.
-    pub fn pass_over(&mut self, keyspace: &mut Keyspace, member: MemberId) -> usize {
+    pub(crate) fn pass_over(&mut self, keyspace: &mut Keyspace, member: MemberId) -> usize {
         let numbers: Vec<u64> = self.of_member(member).map(|(_, number)| *number).collect();
         for number in &numbers {
             if let Some(waiter) = self.remove(keyspace, *number) {
@@ -402,7 +406,7 @@ impl BlockedClients {
     }
 
     /// Asks the client's node to block it again with its full timeout, if it is still connected.
-    pub fn let_wait_again(&mut self, waiter: &Waiter) {
+    pub(crate) fn let_wait_again(&mut self, waiter: &Waiter) {
         let (arguments, _) = waiter.resolved();
         let Waiter { session, protocol, database, command, .. } = *waiter;
         let mut batch = Batch::default();
@@ -445,7 +449,13 @@ impl BlockedClients {
     }
 
     /// Unblocks a client whose user may no longer run its command.
-    pub fn deny(&mut self, keyspace: &mut Keyspace, number: u64, denied: Denied, error: &str) {
+    pub(crate) fn deny(
+        &mut self,
+        keyspace: &mut Keyspace,
+        number: u64,
+        denied: Denied,
+        error: &str,
+    ) {
         let Some(waiter) = self.remove(keyspace, number) else { return };
         let mut reply = Reply::new(waiter.protocol);
         reply.error_text(error);
@@ -464,12 +474,12 @@ impl BlockedClients {
     }
 
     /// Records the reply to an unblocked client.
-    pub fn note_served(&mut self, session: SessionId, reply: Reply) {
+    pub(crate) fn note_served(&mut self, session: SessionId, reply: Reply) {
         self.served.push(Served { session, end: WaitEnd::Reply(reply.buffer) });
     }
 
     /// Records a reply whose elements may have to be put back.
-    pub fn note_handed_over(
+    pub(crate) fn note_handed_over(
         &mut self,
         keyspace: &Keyspace,
         waiter: Waiter,
@@ -486,7 +496,7 @@ impl BlockedClients {
 
     /// Reports the commands that were unblocked without data since the last call.
     #[inline]
-    pub fn take_unserved(&mut self, mut report: impl FnMut(CommandId, Unserved)) {
+    pub(crate) fn take_unserved(&mut self, mut report: impl FnMut(CommandId, Unserved)) {
         for (command, how) in self.unserved.drain(..) {
             report(command, how);
         }
@@ -504,7 +514,11 @@ impl BlockedClients {
     }
 
     /// Drops the blocked clients of members that have left the cluster.
-    pub fn keep_members(&mut self, keyspace: &mut Keyspace, is_member: impl Fn(MemberId) -> bool) {
+    pub(crate) fn keep_members(
+        &mut self,
+        keyspace: &mut Keyspace,
+        is_member: impl Fn(MemberId) -> bool,
+    ) {
         let gone = self.waiters.iter().filter(|(_, waiter)| !is_member(waiter.session.member));
         let gone: Vec<u64> = gone.map(|(number, _)| *number).collect();
         for number in gone {
@@ -513,7 +527,7 @@ impl BlockedClients {
     }
 
     /// Restores the waiter counter from a snapshot.
-    pub fn set_next_number(&mut self, next_number: u64) {
+    pub(crate) fn set_next_number(&mut self, next_number: u64) {
         self.next_number = next_number;
     }
 
@@ -531,7 +545,7 @@ impl BlockedClients {
     /// Restores the user of a blocked client. Returns false if there is no such client, or it
     /// already has one.
     #[must_use]
-    pub fn restore_user(&mut self, number: u64, user: &[u8]) -> bool {
+    pub(crate) fn restore_user(&mut self, number: u64, user: &[u8]) -> bool {
         let is_valid = self.waiters.contains_key(&number) && !self.users.contains_key(&number);
         if is_valid {
             self.put_user(number, user);

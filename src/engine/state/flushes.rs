@@ -26,7 +26,7 @@ pub(crate) enum FlushKind {
 }
 
 impl FlushKind {
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Database => "flushdb",
             Self::All => "flushall",
@@ -34,7 +34,7 @@ impl FlushKind {
         }
     }
 
-    pub fn parse(name: &str) -> Option<Self> {
+    pub(crate) fn parse(name: &str) -> Option<Self> {
         [Self::Database, Self::All, Self::Restoring].into_iter().find(|it| it.name() == name)
     }
 }
@@ -43,26 +43,26 @@ impl FlushKind {
 /// level.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Flush {
-    pub database: u8,
-    pub kind: FlushKind,
+    pub(crate) database: u8,
+    pub(crate) kind: FlushKind,
     /// Comparable with the times of backups.
-    pub time_ms: Millis,
-    pub index: u64,
-    pub keys: u64,
+    pub(crate) time_ms: Millis,
+    pub(crate) index: u64,
+    pub(crate) keys: u64,
     /// Those of `keys` that had a TTL.
-    pub volatile: u64,
+    pub(crate) volatile: u64,
     /// All its keys could be evicted, while another database was protected.
-    pub is_cache: bool,
+    pub(crate) is_cache: bool,
     /// The database has had [enough keys](Self::is_refilled_by) again. Unlike a comparison with
     /// its current size, this stays true when keys expire.
-    pub is_refilled: bool,
+    pub(crate) is_refilled: bool,
     /// Empty if an unrestricted user's script or an import has sent the command.
-    pub user: String,
+    pub(crate) user: String,
 }
 
 impl Flush {
     /// Replaces the characters that INFO, a manifest or a terminal would misread.
-    pub fn user_name(name: &[u8]) -> String {
+    pub(crate) fn user_name(name: &[u8]) -> String {
         let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_.:@".contains(byte);
         let shown = name.iter().take(USER_BYTES_MAX);
         shown.map(|byte| if is_plain(byte) { char::from(*byte) } else { '?' }).collect()
@@ -70,24 +70,24 @@ impl Flush {
 
     /// Whether a database of this size has at least half of the flushed keys, and half of those
     /// that had no TTL.
-    pub fn is_refilled_by(&self, keys: u64, volatile: u64) -> bool {
+    pub(crate) fn is_refilled_by(&self, keys: u64, volatile: u64) -> bool {
         let persistent = keys.saturating_sub(volatile);
         keys >= self.keys.div_ceil(2) && persistent >= self.persistent().div_ceil(2)
     }
 
-    pub fn is_recent(&self, now_ms: Millis) -> bool {
+    pub(crate) fn is_recent(&self, now_ms: Millis) -> bool {
         now_ms.saturating_sub(self.time_ms) < RECENT_MS
     }
 
     /// Whether it may be a mistake that nobody has undone.
-    pub fn is_open(&self, now_ms: Millis) -> bool {
+    pub(crate) fn is_open(&self, now_ms: Millis) -> bool {
         self.is_recent(now_ms) && !self.is_refilled && !self.is_cache
     }
 
     /// The positions of those flushes of one database that an operator is most likely to undo: the
     /// one with the most keys, and the one with the most keys without a TTL. Flushing what was
     /// written or cached since a mistake therefore does not displace that mistake.
-    pub fn largest<'a>(
+    pub(crate) fn largest<'a>(
         all: impl Iterator<Item = (usize, &'a Self)> + Clone,
         now_ms: Millis,
     ) -> [Option<usize>; 2] {
@@ -134,15 +134,15 @@ impl Flush {
 pub(crate) struct Flushes(Vec<Flush>);
 
 impl Flushes {
-    pub fn all(&self) -> &[Flush] {
+    pub(crate) fn all(&self) -> &[Flush] {
         &self.0
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub fn add(&mut self, flush: Flush) {
+    pub(crate) fn add(&mut self, flush: Flush) {
         for old in self.0.iter_mut().filter(|it| it.database == flush.database) {
             old.is_refilled |= old.is_refilled_by(flush.keys, flush.volatile);
         }
@@ -156,19 +156,19 @@ impl Flushes {
     }
 
     /// Notes which databases have been refilled, given the size of each.
-    pub fn note_sizes(&mut self, size: impl Fn(u8) -> KeyCounts) {
+    pub(crate) fn note_sizes(&mut self, size: impl Fn(u8) -> KeyCounts) {
         for flush in self.0.iter_mut().filter(|it| !it.is_refilled) {
             let KeyCounts { keys, volatile } = size(flush.database);
             flush.is_refilled = flush.is_refilled_by(keys as u64, volatile as u64);
         }
     }
 
-    pub fn retain(&mut self, is_kept: impl FnMut(&Flush) -> bool) {
+    pub(crate) fn retain(&mut self, is_kept: impl FnMut(&Flush) -> bool) {
         self.0.retain(is_kept);
     }
 
     /// Whether [`Self::add`] can have built it.
-    pub fn is_valid(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         let mut counts = [0; 1 << u8::BITS];
         self.0.iter().all(|it| {
             let count = &mut counts[usize::from(it.database)];
@@ -177,16 +177,16 @@ impl Flushes {
         })
     }
 
-    pub fn digest(&self) -> u128 {
+    pub(crate) fn digest(&self) -> u128 {
         if self.is_empty() { 0 } else { digest_of(self) }
     }
 
     /// The text has no comma or equals sign, so INFO carries it unchanged.
-    pub fn encode(&self) -> String {
+    pub(crate) fn encode(&self) -> String {
         Vec::from_iter(self.0.iter().map(Flush::encode)).join(" ")
     }
 
-    pub fn decode(text: &str) -> Option<Self> {
+    pub(crate) fn decode(text: &str) -> Option<Self> {
         text.split_whitespace().map(Flush::decode).collect::<Option<_>>().map(Self)
     }
 }

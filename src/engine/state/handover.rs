@@ -24,13 +24,13 @@ use crate::numbers::{MemberId, Millis};
 /// What a blocked command popped, and from which key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Taken {
-    pub place: Place,
-    pub elements: Elements,
+    pub(crate) place: Place,
+    pub(crate) elements: Elements,
 }
 
 /// Elements in the order in which they were popped.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Elements {
+pub(crate) enum Elements {
     /// From the front of a list.
     First(Vec<SmallBytes>),
     /// From the back of a list.
@@ -49,7 +49,7 @@ pub struct Handover {
     pub at_ms: Millis,
     /// The client and its command, or `None` once the elements have been put back. The record is
     /// then kept in order to position elements that are put back later.
-    pub waiter: Option<Waiter>,
+    pub(crate) waiter: Option<Waiter>,
     pub taken: Taken,
 }
 
@@ -67,7 +67,7 @@ pub struct Handovers {
 
 impl Elements {
     /// The next `count` elements at one end of a list.
-    pub fn at_end(list: &List, end: End, count: usize) -> Self {
+    pub(crate) fn at_end(list: &List, end: End, count: usize) -> Self {
         match end {
             End::Left => Self::First(list.range(0, count).map(SmallBytes::new).collect()),
             End::Right => Self::Last(list.iter().rev().take(count).map(SmallBytes::new).collect()),
@@ -116,7 +116,7 @@ impl Handovers {
 
     /// Records a new handover. Elements that were put back and are now popped again keep their
     /// number, so they stay ahead of elements that were first popped after them.
-    pub fn hand_over(&mut self, handover: Handover) {
+    pub(crate) fn hand_over(&mut self, handover: Handover) {
         match self.returned_before(&handover.taken) {
             Some(number) => {
                 self.remove(number);
@@ -167,7 +167,7 @@ impl Handovers {
     }
 
     /// Called when the session blocks again, which proves that it received its elements.
-    pub fn forget_session(&mut self, session: SessionId) {
+    pub(crate) fn forget_session(&mut self, session: SessionId) {
         if let Some(number) = self.by_session.get(&session).copied() {
             self.remove(number);
         }
@@ -175,7 +175,7 @@ impl Handovers {
 
     /// Called when the session renews the lock at `place`, so that a late RAFT.RETURN cannot
     /// release it.
-    pub fn forget_lock(&mut self, session: SessionId, place: &Place) {
+    pub(crate) fn forget_lock(&mut self, session: SessionId, place: &Place) {
         let number = self.by_session.get(&session);
         if number.is_some_and(|number| self.all[number].taken.place == *place) {
             self.forget_session(session);
@@ -184,7 +184,7 @@ impl Handovers {
 
     /// Called when a client blocks on `keys`: any elements put back there must be gone by now.
     #[inline]
-    pub fn forget_returned(&mut self, database: u8, keys: &[SmallBytes]) {
+    pub(crate) fn forget_returned(&mut self, database: u8, keys: &[SmallBytes]) {
         if self.returned.is_empty() {
             return;
         }
@@ -198,7 +198,7 @@ impl Handovers {
     /// Forgets expired handovers, oldest number first. Elements that were popped again keep their
     /// number but have a newer time, so they delay the expiry of later handovers.
     #[inline]
-    pub fn forget_old(&mut self, clock_ms: Millis) {
+    pub(crate) fn forget_old(&mut self, clock_ms: Millis) {
         while let Some((number, oldest)) = self.all.first_key_value()
             && oldest.at_ms.saturating_add(HANDED_OVER_MS) <= clock_ms
         {
@@ -217,12 +217,12 @@ impl Handovers {
     }
 
     /// Called when a database is flushed, so that no elements are put back into it.
-    pub fn forget_database(&mut self, database: u8) {
+    pub(crate) fn forget_database(&mut self, database: u8) {
         self.forget(|handover| handover.taken.place.0 == database);
     }
 
     /// Forgets all handovers, so that all elements count as delivered.
-    pub fn forget_all(&mut self) {
+    pub(crate) fn forget_all(&mut self) {
         self.forget(|_| true);
     }
 
@@ -235,7 +235,7 @@ impl Handovers {
     }
 
     /// Called for SWAPDB, so that handovers follow their keys.
-    pub fn swap_databases(&mut self, first: u8, second: u8) {
+    pub(crate) fn swap_databases(&mut self, first: u8, second: u8) {
         if first == second || self.is_empty() {
             return;
         }
@@ -274,7 +274,7 @@ impl Handovers {
 
     /// The index of the log entry that last unblocked the session, if its elements may have to be
     /// put back.
-    pub fn index_of(&self, session: SessionId) -> Option<u64> {
+    pub(crate) fn index_of(&self, session: SessionId) -> Option<u64> {
         Some(self.all.get(self.by_session.get(&session)?)?.index)
     }
 
@@ -297,7 +297,7 @@ impl Handovers {
 
     /// Cancels a handover so that its elements can be put back. Returns the client and the
     /// elements.
-    pub fn take_back(&mut self, number: u64) -> Option<(Waiter, Taken)> {
+    pub(crate) fn take_back(&mut self, number: u64) -> Option<(Waiter, Taken)> {
         let mut handover = self.remove(number)?;
         let waiter = handover.waiter.take()?;
         let taken = handover.taken.clone();
@@ -309,7 +309,7 @@ impl Handovers {
 
     /// Counts the put-back elements at this end of a list that were popped before handover
     /// `number`. That handover's elements must be inserted after them.
-    pub fn count_before(&self, number: u64, place: &Place, end: End, list: &List) -> usize {
+    pub(crate) fn count_before(&self, number: u64, place: &Place, end: End, list: &List) -> usize {
         let Some(numbers) = self.returned.get(place) else { return 0 };
         let earlier = numbers.iter().filter(|other| **other < number);
         let mut earlier: Vec<&SmallBytes> = earlier

@@ -12,28 +12,28 @@ use crate::shard::SlotSet;
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct History {
     /// When the cluster was created, or if it is older than 0.5, when it reached that version.
-    pub created_ms: Millis,
+    pub(crate) created_ms: Millis,
     /// The time of the file that the cluster started from.
-    pub restored_ms: Millis,
+    pub(crate) restored_ms: Millis,
     /// When the last backup was safely on disk.
-    pub saved_ms: Millis,
-    pub saves: u64,
+    pub(crate) saved_ms: Millis,
+    pub(crate) saves: u64,
     /// The interval of scheduled backups, or 0 without a schedule.
-    pub interval_ms: Millis,
+    pub(crate) interval_ms: Millis,
 }
 
 impl History {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    pub fn digest(&self) -> u128 {
+    pub(crate) fn digest(&self) -> u128 {
         if self.is_empty() { 0 } else { digest_of(self) }
     }
 
     /// The time to record in a backup. It is later than that of the file which the cluster started
     /// from, even if a power cut has set the clocks back.
-    pub fn backup_time(&self, clock_ms: Millis) -> Millis {
+    pub(crate) fn backup_time(&self, clock_ms: Millis) -> Millis {
         clock_ms + (self.restored_ms + 1).saturating_sub(self.created_ms)
     }
 }
@@ -43,27 +43,27 @@ impl History {
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Lineage {
     /// Identifies a chain of cold starts, by the time at which its first cluster was created.
-    pub origin_ms: Millis,
+    pub(crate) origin_ms: Millis,
     /// The time of the loaded backup.
-    pub parent_ms: Millis,
+    pub(crate) parent_ms: Millis,
     /// The slots that were in no loaded file, until an operator accepts that.
-    pub missing: SlotSet,
+    pub(crate) missing: SlotSet,
 }
 
 impl Lineage {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    pub fn digest(&self) -> u128 {
+    pub(crate) fn digest(&self) -> u128 {
         if self.is_empty() { 0 } else { digest_of(self) }
     }
 
-    pub fn encode(&self) -> String {
+    pub(crate) fn encode(&self) -> String {
         format!("{}/{}/{}", self.origin_ms, self.parent_ms, self.missing).replace(',', " ")
     }
 
-    pub fn decode(text: &str) -> Option<Self> {
+    pub(crate) fn decode(text: &str) -> Option<Self> {
         let mut parts = text.split('/');
         Some(Self {
             origin_ms: parts.next()?.parse().ok()?,

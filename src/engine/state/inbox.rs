@@ -7,22 +7,22 @@ use crate::numbers::MemberId;
 
 /// What the applied entries have for this node. The apply role empties it after each entry.
 #[derive(Debug, Default)]
-pub struct Inbox {
+pub(crate) struct Inbox {
     /// This node's id. Until it is set, nothing is addressed to this node.
-    pub member: MemberId,
+    pub(crate) member: MemberId,
     /// Each message with its sender.
-    pub messages: Vec<(MemberId, Vec<u8>)>,
+    pub(crate) messages: Vec<(MemberId, Vec<u8>)>,
     /// This node's rows were dropped from the subscriber directory.
-    pub was_dropped: bool,
+    pub(crate) was_dropped: bool,
     /// A subscription of this node did not fit into the subscriber directory.
-    pub has_overflowed: bool,
+    pub(crate) has_overflowed: bool,
     /// The cluster's pause has started, changed or been lifted.
-    pub has_pause_changed: bool,
+    pub(crate) has_pause_changed: bool,
 }
 
 impl Inbox {
     #[inline]
-    pub fn has_news(&self) -> bool {
+    pub(crate) fn has_news(&self) -> bool {
         !self.messages.is_empty() | self.was_dropped | self.has_overflowed | self.has_pause_changed
     }
 

@@ -19,23 +19,23 @@ use crate::engine::base::bytes::SmallBytes;
 use crate::engine::keyspace::{Keyspace, Place, SessionId};
 use crate::engine::types::string::StringValue;
 use crate::engine::types::value::Readable;
-use crate::numbers::{MemberId, Millis};
+use crate::numbers::Millis;
 
 /// The record of a granted lock.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Grant {
-    pub owner: SmallBytes,
-    pub token: u64,
-    pub holder: Option<Holder>,
+pub(crate) struct Grant {
+    pub(crate) owner: SmallBytes,
+    pub(crate) token: u64,
+    pub(crate) holder: Option<Holder>,
 }
 
 /// The session that holds a lock, tracked as long as its disconnection could release the lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Holder {
-    pub session: SessionId,
+pub(crate) struct Holder {
+    pub(crate) session: SessionId,
     /// Release the lock when the session closes. If false, it is released only if the session
     /// closes before the client receives the reply.
-    pub on_close: bool,
+    pub(crate) on_close: bool,
 }
 
 /// Overhead of a record, excluding its strings: here and in the keyspace's index of watched keys.
@@ -43,11 +43,11 @@ const RECORD_BYTES: usize = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("ERR too many locks")]
-pub struct TooManyLocks;
+pub(crate) struct TooManyLocks;
 
 /// Invariant: `by_session` and `unanswered` index exactly the grants that have a holder.
 #[derive(Debug, Default)]
-pub struct Locks {
+pub(crate) struct Locks {
     grants: BTreeMap<Place, Grant>,
     /// Locks that are released when their session closes.
     by_session: BTreeMap<SessionId, BTreeSet<Place>>,
@@ -79,7 +79,7 @@ impl Locks {
 
     /// Records that `owner` holds the lock, and returns the token. An owner that already holds the
     /// lock keeps its token.
-    pub fn grant(
+    pub(crate) fn grant(
         &mut self,
         keyspace: &mut Keyspace,
         place: Place,
@@ -156,7 +156,7 @@ impl Locks {
     }
 
     /// Drops a grant without touching the key.
-    pub fn remove(&mut self, keyspace: &mut Keyspace, place: &Place) -> Option<Grant> {
+    pub(crate) fn remove(&mut self, keyspace: &mut Keyspace, place: &Place) -> Option<Grant> {
         let grant = self.grants.remove(place)?;
         self.bytes -= bytes_of(place, &grant);
         keyspace.end_lock(place.0, &place.1);
@@ -178,7 +178,7 @@ impl Locks {
 
     /// Called when the session sends another blocking command, which proves that it received the
     /// previous reply.
-    pub fn note_answered(&mut self, session: SessionId) {
+    pub(crate) fn note_answered(&mut self, session: SessionId) {
         if let Some(grant) =
             self.unanswered.remove(&session).and_then(|place| self.grants.get_mut(&place))
         {
@@ -187,7 +187,7 @@ impl Locks {
     }
 
     /// Drops the grant for a modified key, unless the key still holds the owner's name.
-    pub fn review(&mut self, keyspace: &mut Keyspace, place: &Place) {
+    pub(crate) fn review(&mut self, keyspace: &mut Keyspace, place: &Place) {
         let Some(grant) = self.grants.get(place) else { return };
         if is_owned(keyspace, place, &grant.owner) {
             // A target sees the single steps of a transaction, so it may have dropped its record.
@@ -199,7 +199,7 @@ impl Locks {
 
     /// Drops the grants that end with a session, and returns those keys that still hold their
     /// owner's name. `has_reply` says whether the client received the reply to its last command.
-    pub fn end_session(
+    pub(crate) fn end_session(
         &mut self,
         keyspace: &mut Keyspace,
         session: SessionId,
@@ -219,7 +219,7 @@ impl Locks {
 
     /// Drops a grant if it still belongs to this session, and returns whether the key still holds
     /// the owner's name. An owner that renewed the lock through another session keeps it.
-    pub fn take_back(
+    pub(crate) fn take_back(
         &mut self,
         keyspace: &mut Keyspace,
         place: &Place,
@@ -231,12 +231,6 @@ impl Locks {
         }
         let grant = self.remove(keyspace, place);
         grant.is_some_and(|grant| is_owned(keyspace, place, &grant.owner))
-    }
-
-    /// Detaches locks from the sessions of members that have left the cluster, so that they last
-    /// until their leases expire. Such a client may still believe that it holds the lock.
-    pub fn keep_members(&mut self, is_member: impl Fn(MemberId) -> bool) {
-        self.keep_sessions(|session| is_member(session.member));
     }
 
     pub(in crate::engine) fn keep_sessions(&mut self, stays: impl Fn(&SessionId) -> bool) {
@@ -262,23 +256,23 @@ impl Locks {
     }
 
     /// All grants, ordered by database and key.
-    pub fn grants(&self) -> &BTreeMap<Place, Grant> {
+    pub(crate) fn grants(&self) -> &BTreeMap<Place, Grant> {
         &self.grants
     }
 
     /// The last token issued, or 0 for none.
-    pub fn last_token(&self) -> u64 {
+    pub(crate) fn last_token(&self) -> u64 {
         self.last_token
     }
 
     /// Restores the token counter from a snapshot.
-    pub fn set_last_token(&mut self, last_token: u64) {
+    pub(crate) fn set_last_token(&mut self, last_token: u64) {
         self.last_token = last_token;
     }
 
     /// Restores a grant from a snapshot. Returns false if it is invalid.
     #[must_use]
-    pub fn restore(&mut self, keyspace: &mut Keyspace, place: Place, grant: Grant) -> bool {
+    pub(crate) fn restore(&mut self, keyspace: &mut Keyspace, place: Place, grant: Grant) -> bool {
         let is_single =
             |holder: Holder| holder.on_close || !self.unanswered.contains_key(&holder.session);
         let is_sound = grant.token <= self.last_token
@@ -292,7 +286,7 @@ impl Locks {
 }
 
 /// Whether the key holds the name of this owner.
-pub fn is_owned(keyspace: &Keyspace, (database, key): &Place, owner: &[u8]) -> bool {
+pub(crate) fn is_owned(keyspace: &Keyspace, (database, key): &Place, owner: &[u8]) -> bool {
     let value = keyspace.peek(*database, key).map(|entry| StringValue::read(entry.value));
     matches!(value, Some(Ok(name)) if name.equals(owner))
 }

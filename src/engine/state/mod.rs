@@ -1,24 +1,24 @@
 //! The state other than keys and values, one component per module.
 
-pub mod acl;
+pub(crate) mod acl;
 pub mod blocked;
 pub(crate) mod flushes;
-pub mod handover;
+pub(crate) mod handover;
 pub(crate) mod history;
-pub mod hotkeys;
-pub mod import;
-pub mod inbox;
-pub mod locks;
+pub(crate) mod hotkeys;
+pub(crate) mod import;
+pub(crate) mod inbox;
+pub(crate) mod locks;
 pub(crate) mod metadata;
-pub mod notifications;
-pub mod pause;
-pub mod pubsub;
+pub(crate) mod notifications;
+pub(crate) mod pause;
+pub(crate) mod pubsub;
 pub mod quarantine;
 pub(crate) mod replicated;
-pub mod script_log;
+pub(crate) mod script_log;
 pub(crate) mod scripts;
 pub(crate) mod sessions;
 pub mod sharding;
 pub(crate) mod stats;
-pub mod timing;
-pub mod tracking;
+pub(crate) mod timing;
+pub(crate) mod tracking;

@@ -18,13 +18,13 @@ pub enum Paused {
 /// A pause, which may have ended by now.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, Hash, PartialEq, Eq)]
 pub struct Pause {
-    pub until_ms: Millis,
-    pub paused: Paused,
+    pub(crate) until_ms: Millis,
+    pub(crate) paused: Paused,
 }
 
 impl Pause {
     /// As in Redis, a pause can extend a running one, but never shortens or narrows it.
-    pub fn after(self, earlier: Option<Self>, now_ms: Millis) -> Self {
+    pub(crate) fn after(self, earlier: Option<Self>, now_ms: Millis) -> Self {
         let Some(running) = earlier.filter(|it| it.until_ms > now_ms) else { return self };
         Self {
             until_ms: self.until_ms.max(running.until_ms),

@@ -27,14 +27,14 @@ use crate::shard::Shard;
 
 /// For each database that SWAPDB has affected, or whose shard has gained or lost
 /// slots, the index of the last such entry.
-pub type Swaps = BTreeMap<u8, u64>;
+pub(crate) type Swaps = BTreeMap<u8, u64>;
 
 /// The replicated state. The changes that an entry makes depend only on this and on the entry.
 pub struct Replicated {
     /// Also holds node-local bookkeeping that has to live next to the keys: access times, hit
     /// counters, the snapshot iterator and the buffer for Redis replicas. Its digest omits those.
     pub keyspace: Keyspace,
-    pub scripts: Scripts,
+    pub(crate) scripts: Scripts,
     /// The last time that a script in the log got from TIME, in microseconds.
     pub(crate) last_script_time: u64,
     pub(crate) history: History,
@@ -42,7 +42,7 @@ pub struct Replicated {
     pub(crate) flushes: Flushes,
     pub quarantine: Quarantine,
     /// The subscriber counts of all nodes.
-    pub directory: Directory,
+    pub(crate) directory: Directory,
     /// The last CLIENT PAUSE for all nodes, until CLIENT UNPAUSE. It is on the log clock, so a step
     /// of the cluster clock does not change its length. `None` below level 9.
     pub pause: Option<Pause>,

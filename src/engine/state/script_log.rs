@@ -14,26 +14,26 @@ const ARG_BYTES: usize = size_of::<Vec<u8>>();
 
 /// A command that a script has run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ScriptCall {
+pub(crate) struct ScriptCall {
     /// The database that is selected after the command.
-    pub database: u8,
-    pub words: Vec<Vec<u8>>,
+    pub(crate) database: u8,
+    pub(crate) words: Vec<Vec<u8>>,
 }
 
 /// The commands that scripts have run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ScriptCalls {
-    pub calls: Vec<ScriptCall>,
+pub(crate) struct ScriptCalls {
+    pub(crate) calls: Vec<ScriptCall>,
     bytes: usize,
     /// The calls were dropped because there were too many.
-    pub are_lost: bool,
+    pub(crate) are_lost: bool,
 }
 
 /// A command that the ACL denied at apply time, `count` times in a row: one that a script called,
 /// or a blocking command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScriptDenial {
-    pub denied: Denied,
+    pub(crate) denied: Denied,
     /// The command that the client sent.
     pub command: CommandId,
     pub count: u64,
@@ -41,7 +41,7 @@ pub struct ScriptDenial {
 
 /// Buffers the commands run by, or denied to, the scripts of this node's clients.
 #[derive(Clone, Debug, Default)]
-pub struct ScriptLog {
+pub(crate) struct ScriptLog {
     /// Whether the current commands come from this node's clients.
     is_own: bool,
     /// Whether a client is running MONITOR on this node.
@@ -57,13 +57,13 @@ pub struct ScriptLog {
 impl ScriptLog {
     /// Starts recording, because the next commands come from this node's clients. Denials are
     /// always recorded; calls only if `notes_calls` is set, for MONITOR.
-    pub fn begin(&mut self, notes_calls: bool) {
+    pub(crate) fn begin(&mut self, notes_calls: bool) {
         self.is_own = true;
         self.notes_calls = notes_calls;
     }
 
     /// Stops recording.
-    pub fn end(&mut self) {
+    pub(crate) fn end(&mut self) {
         self.is_own = false;
         self.notes_calls = false;
     }
@@ -130,7 +130,7 @@ impl ScriptLog {
 
     /// Whether any scripts or denials are buffered.
     #[inline]
-    pub fn has_news(&self) -> bool {
+    pub(crate) fn has_news(&self) -> bool {
         !self.denials.is_empty() || !self.starts.is_empty() || self.calls.are_lost
     }
 
@@ -138,7 +138,8 @@ impl ScriptLog {
         self.starts.len()
     }
 
-    pub fn take_calls(&mut self) -> ScriptCalls {
+    #[cfg(test)]
+    pub(crate) fn take_calls(&mut self) -> ScriptCalls {
         self.take_scripts().0
     }
 
@@ -147,7 +148,7 @@ impl ScriptLog {
         (std::mem::take(&mut self.calls), std::mem::take(&mut self.starts))
     }
 
-    pub fn take_denials(&mut self) -> Vec<ScriptDenial> {
+    pub(crate) fn take_denials(&mut self) -> Vec<ScriptDenial> {
         std::mem::take(&mut self.denials)
     }
 }

@@ -15,24 +15,24 @@ pub struct EngineStats {
     /// Indexed by [`stat_slot`].
     pub commands: Vec<CommandStats>,
     /// Latency histograms, indexed like `commands`. Each is allocated on first use.
-    pub histograms: Histograms,
-    pub timing: Timing,
-    pub total_commands: u64,
+    pub(crate) histograms: Histograms,
+    pub(crate) timing: Timing,
+    pub(crate) total_commands: u64,
     /// Keyed by error code, the first word of the reply.
     pub errors: BTreeMap<String, u64>,
-    pub total_errors: u64,
+    pub(crate) total_errors: u64,
     /// Keys evicted as a last resort, regardless of their usage.
-    pub forced_evictions: u64,
+    pub(crate) forced_evictions: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CommandStats {
-    pub calls: u64,
+    pub(crate) calls: u64,
     pub failed: u64,
     /// Rejected before running.
-    pub rejected: u64,
+    pub(crate) rejected: u64,
     /// Total run time in nanoseconds.
-    pub nanos: u64,
+    pub(crate) nanos: u64,
 }
 
 impl EngineStats {
@@ -49,7 +49,7 @@ impl EngineStats {
     }
 
     /// Counts an error reply by its code.
-    pub fn count_error(&mut self, text: &str) {
+    pub(crate) fn count_error(&mut self, text: &str) {
         self.total_errors += 1;
         count_error(&mut self.errors, text);
     }
@@ -57,7 +57,7 @@ impl EngineStats {
 
 /// Counts an error under its code: the text up to the first space or line break. New codes beyond
 /// the limit are ignored, and so are very long ones, which a script can return.
-pub fn count_error(errors: &mut BTreeMap<String, u64>, text: &str) {
+pub(crate) fn count_error(errors: &mut BTreeMap<String, u64>, text: &str) {
     const CODE_BYTES_MAX: usize = 256;
     let code = text.split([' ', '\r', '\n']).next().unwrap_or_default();
     if let Some(count) = errors.get_mut(code) {

@@ -190,15 +190,15 @@ pub(in crate::engine) trait CommandSink {
 
 /// The parts of a [`DataType`] that are needed before there is a value.
 pub(in crate::engine) struct TypeInfo {
-    pub name: &'static str,
-    pub code: u8,
-    pub rdb_types: &'static [u8],
-    pub begin_records: fn(u8) -> Option<Value>,
-    pub read_rdb: fn(u8, &mut Input<'_>) -> rdb::Result<Value>,
+    pub(crate) name: &'static str,
+    pub(crate) code: u8,
+    pub(crate) rdb_types: &'static [u8],
+    pub(crate) begin_records: fn(u8) -> Option<Value>,
+    pub(crate) read_rdb: fn(u8, &mut Input<'_>) -> rdb::Result<Value>,
 }
 
 impl TypeInfo {
-    pub const fn of<T: DataType + Into<Value>>() -> Self {
+    pub(crate) const fn of<T: DataType + Into<Value>>() -> Self {
         Self {
             name: T::NAME,
             code: T::CODE,
@@ -211,7 +211,7 @@ impl TypeInfo {
         }
     }
 
-    pub fn named(name: &str) -> Option<&'static Self> {
+    pub(crate) fn named(name: &str) -> Option<&'static Self> {
         TYPES.iter().find(|it| it.name == name)
     }
 }

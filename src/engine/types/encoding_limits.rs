@@ -6,19 +6,19 @@ use crate::engine::base::settings::{SettingKey, Settings};
 
 /// The maximum number of fields or members, and the maximum length of each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Bounds {
+pub(crate) struct Bounds {
     len: usize,
     bytes: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct EncodingLimits {
-    pub hash: Bounds,
-    pub set: Bounds,
-    pub integers: usize,
-    pub sorted_set: Bounds,
+pub(crate) struct EncodingLimits {
+    pub(crate) hash: Bounds,
+    pub(crate) set: Bounds,
+    pub(crate) integers: usize,
+    pub(crate) sorted_set: Bounds,
     /// Whether any limit is lower than the built-in one.
-    pub is_tight: bool,
+    pub(crate) is_tight: bool,
 }
 
 impl Bounds {
@@ -33,7 +33,7 @@ impl Bounds {
 
     /// Whether a value of this length may stay compact. `longest` computes the length of its
     /// longest string.
-    pub fn allow(self, len: usize, longest: impl FnOnce() -> usize) -> bool {
+    pub(crate) fn allow(self, len: usize, longest: impl FnOnce() -> usize) -> bool {
         len <= self.len && (self.bytes >= COMPACT_STRING_BYTES_MAX || longest() <= self.bytes)
     }
 }
@@ -45,7 +45,7 @@ impl Default for EncodingLimits {
 }
 
 impl EncodingLimits {
-    pub fn of(settings: &Settings) -> Self {
+    pub(crate) fn of(settings: &Settings) -> Self {
         use SettingKey::{
             HashMaxListpackEntries, HashMaxListpackValue, SetMaxIntsetEntries,
             SetMaxListpackEntries, SetMaxListpackValue, ZsetMaxListpackEntries,

@@ -10,7 +10,7 @@ use crate::numbers::Millis;
 
 /// A collection whose elements, fields or members, can expire one by one. Expired elements count as
 /// present until they are removed.
-pub trait Expiring: Kind + 'static + for<'a> Readable<Ref<'a> = &'a Self> {
+pub(crate) trait Expiring: Kind + 'static + for<'a> Readable<Ref<'a> = &'a Self> {
     fn contains(&self, name: &[u8]) -> bool;
     /// Returns whether the element existed.
     fn remove(&mut self, name: &[u8]) -> bool;

@@ -2,35 +2,32 @@
 //! depends only on the sequence of operations, so random picks and scans are the same on every
 //! node.
 
-pub mod bitmap;
-pub mod bloom;
+pub(crate) mod bitmap;
+pub(crate) mod bloom;
 #[cfg(test)]
 mod builder_tests;
 pub(crate) mod containers;
 pub(super) mod data_type;
 pub(super) mod encoding_limits;
-pub mod expiring;
-pub mod geo;
-pub mod hash;
-pub mod hyperloglog;
-pub mod json;
+pub(crate) mod expiring;
+pub(crate) mod geo;
+pub(crate) mod hash;
+pub(crate) mod hyperloglog;
+pub(crate) mod json;
 mod level_four;
-pub mod list;
+pub(crate) mod list;
 pub(crate) mod modules;
 mod murmur;
-pub mod resume;
-pub mod set;
-pub mod sorted_set;
-pub mod stream;
-pub mod string;
+pub(crate) mod resume;
+pub(crate) mod set;
+pub(crate) mod sorted_set;
+pub(crate) mod stream;
+pub(crate) mod string;
 #[cfg(test)]
 mod table_tests;
 #[cfg(test)]
 mod tests;
-pub mod value;
-
-#[doc(hidden)]
-pub use containers::{packed, undo_log};
+pub(crate) mod value;
 
 /// Every data type, as `Variant(what a Value holds): the DataType => what a ValueRef holds`.
 macro_rules! data_types {
@@ -50,13 +47,9 @@ macro_rules! data_types {
 use data_types;
 
 /// The maximum number of fields or members in a compact hash or set. Redis allows hashes 512.
-pub const COMPACT_LEN_MAX: usize = 128;
+pub(crate) const COMPACT_LEN_MAX: usize = 128;
 /// The maximum string length in a compact hash or set, as in Redis by default.
-pub const COMPACT_STRING_BYTES_MAX: usize = 64;
-
-/// A hasher whose keys are fixed only within a process. It is unused, and kept because it was
-/// released.
-pub type FixedState = std::hash::BuildHasherDefault<ahash::AHasher>;
+pub(crate) const COMPACT_STRING_BYTES_MAX: usize = 64;
 
 /// The next cursor and the index range for one scan step over a table of `len` entries. Scans start
 /// at cursor 0 and run from the end downwards.

@@ -12,13 +12,13 @@ pub(crate) enum Module {
 pub(crate) struct Modules(u8);
 
 impl Module {
-    pub const ALL: [Self; 2] = [Self::Json, Self::Bloom];
+    pub(crate) const ALL: [Self; 2] = [Self::Json, Self::Bloom];
 
     /// The version that Redis 8.8 reports for each.
-    pub const VERSION: i64 = 80800;
+    pub(crate) const VERSION: i64 = 80800;
 
     /// The name in MODULE LIST.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Json => "ReJSON",
             Self::Bloom => "bf",
@@ -26,7 +26,7 @@ impl Module {
     }
 
     /// What its values are called in messages.
-    pub fn values(self) -> &'static str {
+    pub(crate) fn values(self) -> &'static str {
         match self {
             Self::Json => "JSON documents",
             Self::Bloom => "Bloom filters",
@@ -34,7 +34,7 @@ impl Module {
     }
 
     /// `name` is what TYPE returns.
-    pub const fn of_type(name: &str) -> Option<Self> {
+    pub(crate) const fn of_type(name: &str) -> Option<Self> {
         match name.as_bytes() {
             b"ReJSON-RL" => Some(Self::Json),
             b"MBbloom--" => Some(Self::Bloom),
@@ -43,7 +43,7 @@ impl Module {
     }
 
     /// `name` is in lower case.
-    pub fn of_command(name: &str) -> Option<Self> {
+    pub(crate) fn of_command(name: &str) -> Option<Self> {
         match name.split_once('.')?.0 {
             "json" => Some(Self::Json),
             "bf" => Some(Self::Bloom),
@@ -53,15 +53,15 @@ impl Module {
 }
 
 impl Modules {
-    pub fn insert(&mut self, module: Module) {
+    pub(crate) fn insert(&mut self, module: Module) {
         self.0 |= 1 << module as u8;
     }
 
-    pub fn contains(self, module: Module) -> bool {
+    pub(crate) fn contains(self, module: Module) -> bool {
         self.0 >> module as u8 & 1 == 1
     }
 
-    pub fn iter(self) -> impl Iterator<Item = Module> {
+    pub(crate) fn iter(self) -> impl Iterator<Item = Module> {
         Module::ALL.into_iter().filter(move |module| self.contains(*module))
     }
 }

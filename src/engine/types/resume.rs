@@ -13,23 +13,23 @@ use super::stream::records::StreamItem;
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Position {
     /// In the records of a stream, the consumer's index within its group.
-    pub index: usize,
-    pub kind: StreamItem,
-    pub id: StreamId,
-    pub group: usize,
+    pub(crate) index: usize,
+    pub(crate) kind: StreamItem,
+    pub(crate) id: StreamId,
+    pub(crate) group: usize,
 }
 
-pub fn members(set: &Set, start: usize) -> impl Iterator<Item = Member<'_>> {
+pub(crate) fn members(set: &Set, start: usize) -> impl Iterator<Item = Member<'_>> {
     let at = (set.encoding() == SetEncoding::Hashtable).then_some(|position| set.at(position));
     resume(start, set.iter(), at)
 }
 
-pub fn fields(hash: &Hash, start: usize) -> impl Iterator<Item = (&[u8], &[u8])> {
+pub(crate) fn fields(hash: &Hash, start: usize) -> impl Iterator<Item = (&[u8], &[u8])> {
     let at = (hash.encoding() == HashEncoding::Hashtable).then_some(|position| hash.at(position));
     resume(start, hash.iter(), at)
 }
 
-pub fn scores(set: &SortedSet, start: usize) -> impl Iterator<Item = (&[u8], f64)> {
+pub(crate) fn scores(set: &SortedSet, start: usize) -> impl Iterator<Item = (&[u8], f64)> {
     let at = |position| (position < set.len()).then(|| set.at(position));
     resume(start, set.entries(), (set.encoding() == SortedSetEncoding::Skiplist).then_some(at))
 }

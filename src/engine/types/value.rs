@@ -29,7 +29,7 @@ pub(crate) fn is_type_name(name: &str) -> bool {
 }
 
 /// A type that a [`Value`] can hold. The accessors return WRONGTYPE for any other type.
-pub trait Kind: Readable + Sized {
+pub(crate) trait Kind: Readable + Sized {
     fn of(value: &Value) -> Result<&Self, CommandError>;
     fn of_mut(value: &mut Value) -> Result<&mut Self, CommandError>;
     /// An empty value of this type.
@@ -77,7 +77,7 @@ macro_rules! define {
 
         impl Value {
             #[inline]
-            pub fn view(&self) -> ValueRef<'_> {
+            pub(crate) fn view(&self) -> ValueRef<'_> {
                 match self {
                     $(Self::$variant(it) => ValueRef::$variant(From::<&$type>::from(it)),)*
                 }
@@ -86,7 +86,7 @@ macro_rules! define {
 
         impl ValueRef<'_> {
             /// A copy of the value.
-            pub fn to_value(self) -> Value {
+            pub(crate) fn to_value(self) -> Value {
                 match self {
                     $(Self::$variant(it) => Value::$variant(it.to_owned().into()),)*
                 }
@@ -156,7 +156,7 @@ impl Value {
         fn end_records(&mut Self, encoding: u8, header: &[u64], is_complete: bool) -> bool;
     }
 
-    pub fn string(bytes: &[u8]) -> Self {
+    pub(crate) fn string(bytes: &[u8]) -> Self {
         Self::String(StringValue::from_bytes(bytes))
     }
 
@@ -221,7 +221,8 @@ impl Value {
     }
 
     /// See [`ValueRef::type_name`].
-    pub fn type_name(&self) -> &'static str {
+    #[cfg(test)]
+    pub(crate) fn type_name(&self) -> &'static str {
         self.view().type_name()
     }
 }
@@ -287,7 +288,7 @@ impl<'a> ValueRef<'a> {
     }
 
     /// The type name that TYPE returns.
-    pub fn type_name(self) -> &'static str {
+    pub(crate) fn type_name(self) -> &'static str {
         dispatch!(self, |_: T| T::NAME)
     }
 

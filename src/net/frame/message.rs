@@ -78,11 +78,11 @@ pub(super) enum WireBody {
 
 #[derive(Archive, Serialize, Deserialize)]
 pub(super) struct WireEntry {
-    pub index: u64,
-    pub term: u64,
-    pub at_ms: u64,
-    pub seed: u64,
-    pub body: WireEntryBody,
+    pub(crate) index: u64,
+    pub(crate) term: u64,
+    pub(crate) at_ms: u64,
+    pub(crate) seed: u64,
+    pub(crate) body: WireEntryBody,
 }
 
 #[derive(Archive, Serialize, Deserialize)]

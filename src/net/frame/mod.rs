@@ -39,7 +39,7 @@ pub use self::usage::{UsageBatch, encode_usage};
 /// The frame format version, sent in every prefix. Nodes reject any other version, so a change
 /// would rule out a rolling upgrade. Protocol changes are instead gated on the [`Level`] in the
 /// hello's prefix.
-pub const PROTOCOL_VERSION: u32 = 2;
+pub(crate) const PROTOCOL_VERSION: u32 = 2;
 
 /// Length of the prefix. A multiple of the payload alignment, so that everything after it is
 /// aligned.
@@ -377,7 +377,7 @@ fn encode(header: &Header, payloads: Vec<Payload>) -> Encoded {
 }
 
 /// The length in bytes of the frame that begins with `prefix`.
-pub fn frame_bytes(prefix: &[u8; PREFIX_BYTES]) -> Result<usize, FrameError> {
+pub(crate) fn frame_bytes(prefix: &[u8; PREFIX_BYTES]) -> Result<usize, FrameError> {
     if compact::is_compact(prefix) {
         return compact::frame_bytes(prefix);
     }
@@ -409,7 +409,7 @@ pub fn decode(frame: AlignedVec) -> Result<Frame, FrameError> {
 }
 
 /// Like [`decode`], but resolves the batches' attachments through `find`.
-pub fn decode_with(
+pub(crate) fn decode_with(
     frame: AlignedVec,
     find: &dyn Fn(AttachmentId) -> Option<Arc<AlignedVec>>,
 ) -> Result<Frame, FrameError> {
@@ -591,7 +591,7 @@ impl FrameReader {
 
     /// The partial frame and the number of bytes that it lacks, once its length is known. The
     /// caller may append up to that many, and then calls [`FrameReader::read`].
-    pub fn partial(&mut self) -> Option<(&mut AlignedVec, usize)> {
+    pub(crate) fn partial(&mut self) -> Option<(&mut AlignedVec, usize)> {
         let missing = self.wanted? - self.buffer.len();
         Some((&mut self.buffer, missing))
     }

@@ -69,7 +69,7 @@ impl Peer {
 
 impl Links {
     /// The learned addresses of all members that announce a host name, including this one.
-    pub fn learned_hosts(&self) -> Vec<LearnedHost> {
+    pub(crate) fn learned_hosts(&self) -> Vec<LearnedHost> {
         let own = host_name(&self.identity.peer_address).zip(self.reported(self.identity.member));
         // Newest first, because a member's predecessor has the same name.
         let others = self.peers.iter().rev().filter_map(|peer| {

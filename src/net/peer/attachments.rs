@@ -234,7 +234,7 @@ impl Links {
 
     /// Pre-replicates attachments to all connected members. [`LinkEvent::HandedOut`] follows once
     /// they have them, or as soon as it is clear that they will not get them.
-    pub fn hand_out(
+    pub(crate) fn hand_out(
         &mut self,
         ring: &mut Ring,
         client: (Stream, Connection),
@@ -270,7 +270,7 @@ impl Links {
     }
 
     /// Sends more pieces on the links that have room. Call this on every pass.
-    pub fn hand_on(&mut self, ring: &mut Ring) {
+    pub(crate) fn hand_on(&mut self, ring: &mut Ring) {
         for peer in self.peers.iter_mut().filter(|peer| !peer.attachments.queue.is_empty()) {
             let Some(connection) = peer.consensus.open() else { continue };
             let PeerAttachments { has, queue, moved_awake_ms, .. } = &mut peer.attachments;

@@ -11,7 +11,7 @@ use crate::tls::{Keys, SharedKeys};
 
 impl Links {
     /// Makes all new links use the current TLS keys.
-    pub fn lock_with(&mut self, shared_keys: SharedKeys) {
+    pub(crate) fn lock_with(&mut self, shared_keys: SharedKeys) {
         self.keys = shared_keys.keys();
         self.shared_keys = shared_keys;
     }
@@ -33,7 +33,7 @@ impl Links {
     }
 
     /// Handles a TLS failure on a connection. Called before its close event.
-    pub fn on_unproven(&mut self, connection: Connection) {
+    pub(crate) fn on_unproven(&mut self, connection: Connection) {
         if let Some((position, purpose)) = self.find(connection) {
             self.peers[position].link_mut(purpose).has_failed_tls = true;
         }

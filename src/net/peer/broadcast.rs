@@ -8,7 +8,7 @@ use crate::net::ring::Ring;
 
 impl Links {
     /// Sends a consistency check result. If it is lost, another check will follow.
-    pub fn tell_finding(&mut self, ring: &mut Ring, finding: Finding) {
+    pub(crate) fn tell_finding(&mut self, ring: &mut Ring, finding: Finding) {
         for connection in self.peers.iter().filter_map(|peer| peer.consensus.open()) {
             if ring.queued_bytes(connection) < RELAY_QUEUE_BYTES_MAX {
                 send(ring, connection, encode_finding(finding));
@@ -17,7 +17,7 @@ impl Links {
     }
 
     /// Sends usage reports to the members that have been connected.
-    pub fn share_usage(&mut self, ring: &mut Ring, batch: &UsageBatch) {
+    pub(crate) fn share_usage(&mut self, ring: &mut Ring, batch: &UsageBatch) {
         for peer in self.peers.iter().filter(|it| it.connections > 0) {
             match peer.consensus.open() {
                 Some(connection) if ring.queued_bytes(connection) < USAGE_QUEUE_BYTES_MAX => {

@@ -228,7 +228,7 @@ impl Links {
         let text = format!("{who} {id} at {address} refused this node: {reason}");
         self.warnings.log(warnings::refusal_level(&refusal), text, self.now_ms);
         if is_trusted {
-            self.events.push_back(LinkEvent::Refused { member: id, refusal });
+            self.events.push_back(LinkEvent::Refused(refusal));
         }
     }
 }

@@ -28,14 +28,14 @@ impl Links {
 
 /// The identity of this node in its cluster.
 #[derive(Clone, Debug)]
-pub struct Identity {
-    pub cluster: ClusterId,
-    pub member: MemberId,
-    pub slot: String,
-    pub boot: Boot,
+pub(crate) struct Identity {
+    pub(crate) cluster: ClusterId,
+    pub(crate) member: MemberId,
+    pub(crate) slot: String,
+    pub(crate) boot: Boot,
     /// The `host:port` at which peers reach this node. Earlier incarnations of the node had the
     /// same address.
-    pub peer_address: String,
+    pub(crate) peer_address: String,
 }
 
 /// The members of the newest configuration that is known to be committed.

@@ -23,7 +23,7 @@ use crate::raft::message::{Body, Message};
 
 /// The sockets on which any thread can send keepalives for this member.
 #[derive(Clone, Default)]
-pub struct KeepaliveSockets(Arc<Mutex<SharedState>>);
+pub(crate) struct KeepaliveSockets(Arc<Mutex<SharedState>>);
 
 #[derive(Default)]
 struct SharedState {
@@ -43,7 +43,7 @@ impl KeepaliveSockets {
     /// buffer is full is skipped.
     ///
     /// Precondition: `busy` is a [`Body::Busy`].
-    pub fn say(&self, term: Term, busy: &Body) {
+    pub(crate) fn say(&self, term: Term, busy: &Body) {
         let lent = self.lent();
         for SharedSocket { to, socket, .. } in &lent.sockets {
             let message = Message { from: lent.from, to: *to, term, body: busy.clone() };
@@ -65,7 +65,7 @@ impl KeepaliveSockets {
 impl Links {
     /// Shares the keepalive sockets through `sockets`, so that another thread can send keepalives
     /// while this core is busy.
-    pub fn lend_to(&mut self, sockets: KeepaliveSockets) {
+    pub(crate) fn lend_to(&mut self, sockets: KeepaliveSockets) {
         self.sockets = Some(sockets);
     }
 

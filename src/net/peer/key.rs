@@ -28,7 +28,7 @@ pub(super) const UNPROVEN: &str = "the cluster key was not proved";
 
 /// A random secret that all members of a cluster share. It never changes once it is required.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub struct ClusterKey(pub [u64; 3]);
+pub(crate) struct ClusterKey(pub(crate) [u64; 3]);
 
 impl ClusterKey {
     fn for_hmac(self) -> hmac::Key {

@@ -19,7 +19,7 @@ impl Links {
 
     /// Sends a message, or drops it if the link is down or its queue is full. Raft retransmits lost
     /// messages.
-    pub fn send(&mut self, ring: &mut Ring, mut message: Message) {
+    pub(crate) fn send(&mut self, ring: &mut Ring, mut message: Message) {
         let peer = self.peers.iter_mut().find(|peer| peer.id == message.to);
         match peer.and_then(|peer| Some((peer.consensus.open()?, peer))) {
             Some((connection, peer)) if ring.queued_bytes(connection) < PEER_QUEUE_BYTES_MAX => {

@@ -93,16 +93,16 @@ use crate::raft::message::{Body, Message};
 use crate::raft::types::Configuration;
 use crate::tls::{Keys, Port, SharedKeys};
 
-pub use self::handshake::Identity;
-pub use self::keepalive::KeepaliveSockets;
-pub use self::key::ClusterKey;
+pub(crate) use self::handshake::Identity;
+pub(crate) use self::keepalive::KeepaliveSockets;
+pub(crate) use self::key::ClusterKey;
 pub(crate) use self::key::KeyState;
 pub(crate) use self::password::PasswordChallenge;
-pub use self::report::{LinkCounters, PeerReport};
+pub(crate) use self::report::{LinkCounters, PeerReport};
 
 /// An event that the links report to the raft role.
 #[derive(Debug)]
-pub enum LinkEvent {
+pub(crate) enum LinkEvent {
     /// The Raft link is open.
     Up(MemberId),
     Down(MemberId),
@@ -119,13 +119,10 @@ pub enum LinkEvent {
     /// reported for a link that closes because it is idle.
     SnapshotDown(MemberId),
     /// The other side refused this node, and has proved the cluster key if that is required.
-    Refused {
-        member: MemberId,
-        refusal: Refusal,
-    },
+    Refused(Refusal),
 }
 
-pub struct Links {
+pub(crate) struct Links {
     identity: Identity,
     /// The highest level that this node supports.
     level: Level,
@@ -158,7 +155,7 @@ pub struct Links {
     shared_keys: SharedKeys,
     /// The TLS keys that all current links were checked against.
     keys: Arc<Keys>,
-    pub counters: LinkCounters,
+    pub(crate) counters: LinkCounters,
 }
 
 struct PendingHello {
@@ -174,7 +171,7 @@ struct PendingHello {
 }
 
 impl Links {
-    pub fn new(identity: Identity, reconnect_ms: Millis) -> Self {
+    pub(crate) fn new(identity: Identity, reconnect_ms: Millis) -> Self {
         Self {
             identity,
             level: Level::HIGHEST,
@@ -202,17 +199,17 @@ impl Links {
         }
     }
 
-    pub fn identity(&self) -> &Identity {
+    pub(crate) fn identity(&self) -> &Identity {
         &self.identity
     }
 
-    pub fn set_reconnect_interval(&mut self, reconnect_ms: Millis) {
+    pub(crate) fn set_reconnect_interval(&mut self, reconnect_ms: Millis) {
         self.reconnect_ms = reconnect_ms;
     }
 
     /// Derives the link timeout from the election timeout, so that a silent link is closed no later
     /// than the second election.
-    pub fn set_election_timeout(&mut self, timeout_ms: Millis) {
+    pub(crate) fn set_election_timeout(&mut self, timeout_ms: Millis) {
         self.silence_ms_max = LINK_SILENCE_MS.max(2 * timeout_ms);
     }
 
@@ -225,7 +222,7 @@ impl Links {
     /// Applies the active configuration and creates links to new members. Links to removed members
     /// are closed by a later tick, because the leader must still notify them that their removal is
     /// committed.
-    pub fn set_members(&mut self, configuration: &Configuration) {
+    pub(crate) fn set_members(&mut self, configuration: &Configuration) {
         for peer in self.peers.iter_mut().filter(|peer| peer.known.is_some()) {
             match configuration.member(peer.id) {
                 Some(_) => peer.stay(),
@@ -250,19 +247,19 @@ impl Links {
     }
 
     /// Records that a member is shutting down, and that a new process may appear at its address.
-    pub fn expect_successor(&mut self, id: MemberId) {
+    pub(crate) fn expect_successor(&mut self, id: MemberId) {
         let peer = self.peers.iter_mut().find(|peer| peer.id == id);
         peer.into_iter().for_each(|peer| peer.is_ending = true);
     }
 
     /// Applies a committed configuration. From now on, former members that connect are refused as
     /// removed.
-    pub fn set_committed_members(&mut self, configuration: &Configuration) {
+    pub(crate) fn set_committed_members(&mut self, configuration: &Configuration) {
         self.committed.follow(configuration);
     }
 
     /// Adds a member that is not in the log yet. A joining node uses this for its first peers.
-    pub fn introduce(&mut self, id: MemberId, address: &str) {
+    pub(crate) fn introduce(&mut self, id: MemberId, address: &str) {
         if self.peers.iter().all(|peer| peer.id != id) && id != self.identity.member {
             let introduced_at = learned(address).map(|found| found.ip());
             self.peers.push(Peer { introduced_at, ..Peer::new(id, address, self.now_ms) });
@@ -270,7 +267,7 @@ impl Links {
     }
 
     /// Dials the links that are due and closes those that have timed out.
-    pub fn tick(&mut self, ring: &mut Ring, now_ms: Millis) {
+    pub(crate) fn tick(&mut self, ring: &mut Ring, now_ms: Millis) {
         self.now_ms = now_ms;
         self.follow_keys(ring);
         self.take_lookups();
@@ -382,7 +379,7 @@ impl Links {
         }
     }
 
-    pub fn on_accepted(&mut self, ring: &mut Ring, socket: socket2::Socket) -> Connection {
+    pub(crate) fn on_accepted(&mut self, ring: &mut Ring, socket: socket2::Socket) -> Connection {
         if self.pending_hellos.len() >= PENDING_HELLOS_MAX {
             let oldest = self.pending_hellos.remove(0);
             ring.close(oldest.connection);
@@ -401,7 +398,7 @@ impl Links {
         connection
     }
 
-    pub fn on_connected(&mut self, ring: &mut Ring, connection: Connection) {
+    pub(crate) fn on_connected(&mut self, ring: &mut Ring, connection: Connection) {
         let Some((position, purpose)) = self.find(connection) else {
             return ring.close(connection);
         };
@@ -412,7 +409,7 @@ impl Links {
     }
 
     /// Handles a connection that was closed or failed to connect.
-    pub fn on_closed(&mut self, connection: Connection, now_ms: Millis) {
+    pub(crate) fn on_closed(&mut self, connection: Connection, now_ms: Millis) {
         self.now_ms = now_ms;
         self.pending_hellos.retain(|pending| pending.connection != connection);
         let Some((position, purpose)) = self.find(connection) else { return };
@@ -436,7 +433,7 @@ impl Links {
         })
     }
 
-    pub fn on_received(
+    pub(crate) fn on_received(
         &mut self,
         ring: &mut Ring,
         connection: Connection,
@@ -597,18 +594,18 @@ impl Links {
     }
 
     /// Whether a member is reachable, directly or through a relay.
-    pub fn is_reached(&self, id: MemberId) -> bool {
+    pub(crate) fn is_reached(&self, id: MemberId) -> bool {
         self.is_open(id) || self.relay_for(id).is_some()
     }
 
     /// Whether there is an open link to a member.
-    pub fn is_open(&self, id: MemberId) -> bool {
+    pub(crate) fn is_open(&self, id: MemberId) -> bool {
         self.peers.iter().any(|peer| peer.id == id && peer.consensus.open().is_some())
     }
 
     /// Sends a snapshot chunk or acknowledgement over the snapshot link. The message is dropped if
     /// the link is not open or its queue is full, in which case the transfer eventually times out.
-    pub fn send_snapshot(&mut self, ring: &mut Ring, message: SnapshotMessage) {
+    pub(crate) fn send_snapshot(&mut self, ring: &mut Ring, message: SnapshotMessage) {
         let link = self.peers.iter_mut().find(|peer| peer.id == message.to);
         let link = link.map(|peer| &mut peer.snapshot);
         let open = link.and_then(|link| link.open().map(|connection| (link, connection)));
@@ -626,7 +623,7 @@ impl Links {
     /// Opens the snapshot link to a member; either side may do this. Retries until the link is
     /// open, the Raft link breaks, or [`Self::close_snapshot`] is called. Does nothing if the link
     /// is already open.
-    pub fn open_snapshot(&mut self, id: MemberId) {
+    pub(crate) fn open_snapshot(&mut self, id: MemberId) {
         if let Some(peer) = self.peers.iter_mut().find(|peer| peer.id == id)
             && peer.consensus.open().is_some()
             && peer.snapshot.open().is_none()
@@ -636,13 +633,13 @@ impl Links {
     }
 
     /// Whether the snapshot link to a member is open.
-    pub fn is_snapshot_open(&self, id: MemberId) -> bool {
+    pub(crate) fn is_snapshot_open(&self, id: MemberId) -> bool {
         self.peers.iter().any(|peer| peer.id == id && peer.snapshot.open().is_some())
     }
 
     /// Closes the snapshot link to a member, aborting all transfers on it. Only the other side gets
     /// [`LinkEvent::SnapshotDown`].
-    pub fn close_snapshot(&mut self, ring: &mut Ring, id: MemberId) {
+    pub(crate) fn close_snapshot(&mut self, ring: &mut Ring, id: MemberId) {
         let Some(peer) = self.peers.iter_mut().find(|peer| peer.id == id) else { return };
         peer.snapshot.is_wanted = false;
         if let Some(connection) = peer.snapshot.connection() {
@@ -653,7 +650,7 @@ impl Links {
 
     /// Switches this node to `cluster`. Unread input from the old cluster is dropped, and its
     /// members are refused from now on.
-    pub fn change_cluster(&mut self, ring: &mut Ring, cluster: ClusterId) {
+    pub(crate) fn change_cluster(&mut self, ring: &mut Ring, cluster: ClusterId) {
         self.close(ring);
         // Keep these events: their clients would otherwise wait forever.
         self.events.retain(|event| matches!(event, LinkEvent::HandedOut { .. }));
@@ -663,7 +660,7 @@ impl Links {
     }
 
     /// Closes all links.
-    pub fn close(&mut self, ring: &mut Ring) {
+    pub(crate) fn close(&mut self, ring: &mut Ring) {
         self.withdraw_sockets();
         for connection in self.peers.iter().flat_map(Peer::links).filter_map(Link::connection) {
             ring.close_after_flush(connection);

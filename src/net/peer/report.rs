@@ -8,44 +8,44 @@ use crate::numbers::{MemberId, Millis};
 
 /// The link counters in INFO raft.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct LinkCounters {
+pub(crate) struct LinkCounters {
     /// Frames that were corrupt or addressed to another node. Each one closed its link.
-    pub bad_frames: u64,
+    pub(crate) bad_frames: u64,
     /// Messages dropped because the link was down or its queue full.
-    pub dropped_messages: u64,
+    pub(crate) dropped_messages: u64,
     /// Messages relayed between members that cannot reach each other.
-    pub relayed_messages: u64,
+    pub(crate) relayed_messages: u64,
     /// Usage reports, counted once for each member that they were sent to.
-    pub usage_reports_sent: u64,
-    pub usage_reports_received: u64,
+    pub(crate) usage_reports_sent: u64,
+    pub(crate) usage_reports_received: u64,
     /// Usage reports dropped, in either direction, because a link was down or a queue was full.
-    pub usage_reports_dropped: u64,
+    pub(crate) usage_reports_dropped: u64,
 }
 
 /// The state of one peer, for INFO raft.
 #[derive(Clone, Debug)]
-pub struct PeerReport {
-    pub id: MemberId,
-    pub state: &'static str,
-    pub connections: u64,
-    pub errors: u64,
-    pub connected_at_ms: Option<Millis>,
+pub(crate) struct PeerReport {
+    pub(crate) id: MemberId,
+    pub(crate) state: &'static str,
+    pub(crate) connections: u64,
+    pub(crate) errors: u64,
+    pub(crate) connected_at_ms: Option<Millis>,
     /// The negotiated level, while connected.
-    pub level: Option<Level>,
+    pub(crate) level: Option<Level>,
     /// The member that relays for this peer while there is no direct link.
-    pub via: Option<MemberId>,
+    pub(crate) via: Option<MemberId>,
     /// The link is open but no pings arrive, so the member is probably suspended.
-    pub is_silent: bool,
+    pub(crate) is_silent: bool,
     /// The members that the peer hears over direct links.
     pub(crate) reaches: Arc<[MemberId]>,
 }
 
 impl Links {
-    pub fn report(&self) -> Vec<PeerReport> {
+    pub(crate) fn report(&self) -> Vec<PeerReport> {
         self.reports().collect()
     }
 
-    pub fn reports(&self) -> impl Iterator<Item = PeerReport> {
+    pub(crate) fn reports(&self) -> impl Iterator<Item = PeerReport> {
         let report = |peer: &Peer| PeerReport {
             id: peer.id,
             state: peer.consensus.name(),

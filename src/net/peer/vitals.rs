@@ -10,11 +10,11 @@ use crate::raft::slow::Vitals;
 const PROBE_PIECE_BYTES: usize = 64 << 10;
 
 pub(crate) struct ReceivedVitals {
-    pub from: MemberId,
-    pub vitals: Vitals,
-    pub arrived_ms: Millis,
+    pub(crate) from: MemberId,
+    pub(crate) vitals: Vitals,
+    pub(crate) arrived_ms: Millis,
     /// The size of all frames from this member so far.
-    pub received_bytes: u64,
+    pub(crate) received_bytes: u64,
 }
 
 impl Links {

@@ -20,7 +20,7 @@ const WAITING: u8 = 2;
 
 /// Wakes the owner of a ring from any thread. It costs one atomic operation if the owner is awake.
 #[derive(Clone, Debug)]
-pub struct Doorbell(Arc<Shared>);
+pub(crate) struct Doorbell(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
@@ -39,7 +39,7 @@ impl Doorbell {
     }
 
     /// Precondition: the message for the owner is already in its mailbox.
-    pub fn ring(&self) {
+    pub(crate) fn ring(&self) {
         // Release ordering publishes the caller's message; the owner's next swap acquires it.
         if self.0.state.swap(RUNG, Ordering::AcqRel) == WAITING {
             (&self.0.file)

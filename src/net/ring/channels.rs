@@ -74,9 +74,9 @@ pub(crate) enum ChannelEvent<'a> {
 #[derive(Clone, Copy)]
 pub(crate) struct Allowance {
     /// For each channel, if it is less than usual.
-    pub window: Option<usize>,
+    pub(crate) window: Option<usize>,
     /// For all of them, beyond their windows.
-    pub lendable: usize,
+    pub(crate) lendable: usize,
 }
 
 #[derive(Default)]
@@ -84,7 +84,7 @@ pub(crate) struct Multiplexer {
     links: HashMap<Connection, Link, RandomState>,
     channels: HashMap<Connection, Channel, RandomState>,
     /// The output of [`LOOPBACK`], which the owner passes to [`Self::next_event`].
-    pub loopback: Vec<u8>,
+    pub(crate) loopback: Vec<u8>,
     lent: usize,
 }
 
@@ -139,7 +139,7 @@ pub(crate) fn ping_frame() -> Vec<u8> {
 
 impl Multiplexer {
     /// Opens a channel. Output can be appended at once.
-    pub fn open(&mut self, ring: &mut Ring, link: Connection) -> Connection {
+    pub(crate) fn open(&mut self, ring: &mut Ring, link: Connection) -> Connection {
         let connection = ring.insert(Endpoint::channel());
         let header = Header { is_from_opener: true, id: connection.to_bits(), ..Header::default() };
         self.add(connection, link, header);
@@ -148,14 +148,14 @@ impl Multiplexer {
     }
 
     /// Half-closes a channel. Precondition: its output has been sent.
-    pub fn hang_up(&mut self, ring: &mut Ring, connection: Connection) {
+    pub(crate) fn hang_up(&mut self, ring: &mut Ring, connection: Connection) {
         if let Some(&Channel { link, header, .. }) = self.channels.get(&connection) {
             self.send(ring, link, Header { kind: END, ..header });
         }
     }
 
     /// Causes [`ChannelEvent::Urgent`] on the other side.
-    pub fn set_urgent(&mut self, ring: &mut Ring, connection: Connection, is_urgent: bool) {
+    pub(crate) fn set_urgent(&mut self, ring: &mut Ring, connection: Connection, is_urgent: bool) {
         if let Some(&Channel { link, header, .. }) = self.channels.get(&connection) {
             let backlog = if is_urgent { URGENT } else { NOT_URGENT };
             self.send(ring, link, Header { kind: CREDIT, backlog, ..header });
@@ -163,19 +163,19 @@ impl Multiplexer {
     }
 
     /// Shows the other side that this one is alive.
-    pub fn ping(&mut self, ring: &mut Ring, link: Connection) {
+    pub(crate) fn ping(&mut self, ring: &mut Ring, link: Connection) {
         self.send(ring, link, Header { kind: PING, ..Header::default() });
     }
 
-    pub fn go_away(&mut self, ring: &mut Ring, link: Connection) {
+    pub(crate) fn go_away(&mut self, ring: &mut Ring, link: Connection) {
         self.send(ring, link, Header { kind: GO_AWAY, ..Header::default() });
     }
 
-    pub fn is_unused(&self, link: Connection) -> bool {
+    pub(crate) fn is_unused(&self, link: Connection) -> bool {
         self.links.get(&link).is_none_or(|link| link.channels == 0)
     }
 
-    pub fn link_of(&self, channel: Connection) -> Option<Connection> {
+    pub(crate) fn link_of(&self, channel: Connection) -> Option<Connection> {
         self.channels.get(&channel).map(|it| it.link)
     }
 
@@ -185,7 +185,7 @@ impl Multiplexer {
     }
 
     /// Closes and returns the channels of a link that has been closed.
-    pub fn remove_link(&mut self, ring: &mut Ring, link: Connection) -> Vec<Connection> {
+    pub(crate) fn remove_link(&mut self, ring: &mut Ring, link: Connection) -> Vec<Connection> {
         let all = self.channels_of(link);
         all.iter().for_each(|connection| self.remove(ring, *connection));
         self.links.remove(&link);
@@ -193,13 +193,18 @@ impl Multiplexer {
     }
 
     /// Whether [`Self::flush`] has work.
-    pub fn is_due(&self, ring: &Ring) -> bool {
+    pub(crate) fn is_due(&self, ring: &Ring) -> bool {
         !ring.dirty_channels.is_empty() || !self.loopback.is_empty()
     }
 
     /// Moves the channels' output to their links, and grants credit. Adds the accepted channels
     /// whose output has thereby run empty to `drained`.
-    pub fn flush(&mut self, ring: &mut Ring, allowance: Allowance, drained: &mut Vec<Connection>) {
+    pub(crate) fn flush(
+        &mut self,
+        ring: &mut Ring,
+        allowance: Allowance,
+        drained: &mut Vec<Connection>,
+    ) {
         let mut dirty = mem::take(&mut ring.dirty_channels);
         for connection in dirty.drain(..) {
             let Some(channel) = self.channels.get_mut(&connection) else { continue };
@@ -232,7 +237,7 @@ impl Multiplexer {
     }
 
     /// Consumes a link's input up to its next event. An invalid frame closes the link.
-    pub fn next_event<'a>(
+    pub(crate) fn next_event<'a>(
         &mut self,
         ring: &mut Ring,
         from: Connection,

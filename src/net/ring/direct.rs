@@ -24,7 +24,7 @@ use super::{Connection, Event, Ring};
 const DIRECT_BYTES_MAX: usize = 1 << 20;
 
 /// The most that a direct receive reads ahead.
-pub const AHEAD_BYTES_MAX: usize = 64 << 10;
+pub(crate) const AHEAD_BYTES_MAX: usize = 64 << 10;
 
 /// Enough to bridge the small messages between two large ones.
 const SINGLE_RECEIVES: u8 = 16;
@@ -33,7 +33,7 @@ const SINGLE_RECEIVES: u8 = 16;
 ///
 /// # Safety
 /// Both methods must behave as described, like those of `Vec`.
-pub unsafe trait Appendable {
+pub(crate) unsafe trait Appendable {
     /// Reserves room for `count` more bytes, and returns its start.
     fn room(&mut self, count: usize) -> *mut u8;
 
@@ -84,7 +84,7 @@ impl Ring {
     ///
     /// It receives at most once per [`Event::Received`] of this connection. Precondition: the owner
     /// has consumed all bytes of that event.
-    pub fn receive_into(
+    pub(crate) fn receive_into(
         &mut self,
         connection: Connection,
         buffer: &mut impl Appendable,

@@ -16,28 +16,28 @@ const CLIENT_STEPS_MAX: usize = 10_240;
 /// One thread for the client ports and one for the cluster port, so that a burst of clients does
 /// not delay peer links. The threads exit when the last clone is dropped.
 #[derive(Clone)]
-pub struct HandshakeWorkers {
+pub(crate) struct HandshakeWorkers {
     clients: flume::Sender<Step>,
     cluster: flume::Sender<Step>,
 }
 
 /// Received handshake bytes, and the channel for returning the result to their ring.
 pub(super) struct Step {
-    pub connection: Connection,
-    pub session: SharedSession,
-    pub bytes: Vec<u8>,
-    pub results: flume::Sender<Stepped>,
-    pub bell: Doorbell,
+    pub(crate) connection: Connection,
+    pub(crate) session: SharedSession,
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) results: flume::Sender<Stepped>,
+    pub(crate) bell: Doorbell,
 }
 
 pub(super) struct Stepped {
-    pub connection: Connection,
+    pub(crate) connection: Connection,
     /// Any plaintext that followed the end of the handshake.
-    pub plain: Result<Vec<u8>, Refusal>,
+    pub(crate) plain: Result<Vec<u8>, Refusal>,
 }
 
 impl HandshakeWorkers {
-    pub fn start() -> io::Result<Self> {
+    pub(crate) fn start() -> io::Result<Self> {
         Ok(Self {
             clients: start("tls-clients", CLIENT_STEPS_MAX)?,
             cluster: start("tls-cluster", 2 * PENDING_HELLOS_MAX)?,

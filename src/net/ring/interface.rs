@@ -88,7 +88,7 @@ impl NoUring {
 }
 
 /// Checks whether io_uring is usable. The kernel is probed once, and the result is cached.
-pub fn probe() -> Result<(), NoUring> {
+pub(crate) fn probe() -> Result<(), NoUring> {
     static ANSWER: OnceLock<Result<(), NoUring>> = OnceLock::new();
     ANSWER.get_or_init(|| self_test().map_err(|error| NoUring::because(&error))).clone()
 }

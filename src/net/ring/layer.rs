@@ -37,18 +37,18 @@ const BACKLOG_BYTES_MAX: usize = 16 * 1024;
 /// The error of a connection that was closed by the TLS layer.
 #[derive(Debug, thiserror::Error)]
 #[error("{refusal}")]
-pub struct Failure {
-    pub refusal: Refusal,
-    pub peer: Option<SocketAddr>,
+pub(crate) struct Failure {
+    pub(crate) refusal: Refusal,
+    pub(crate) peer: Option<SocketAddr>,
     /// The port that accepted the connection, or `None` if this side dialed.
-    pub port: Option<Port>,
+    pub(crate) port: Option<Port>,
     /// The remote side claimed to be a cluster node.
-    pub claims_node: bool,
+    pub(crate) claims_node: bool,
 }
 
 impl Failure {
     /// The error for a client that issued a node-to-node request without peer authentication.
-    pub fn unproven(peer: SocketAddr) -> Self {
+    pub(crate) fn unproven(peer: SocketAddr) -> Self {
         Self {
             refusal: Refusal::Unproven,
             peer: Some(peer),
@@ -197,12 +197,12 @@ impl Handshakes {
 /// The interface for roles.
 impl Ring {
     /// Offloads the TLS handshakes of accepted connections to worker threads.
-    pub fn shake_on(&mut self, handshake_workers: HandshakeWorkers) {
+    pub(crate) fn shake_on(&mut self, handshake_workers: HandshakeWorkers) {
         self.handshakes.handshake_workers = Some(handshake_workers);
     }
 
     /// Like [`Ring::adopt`], but applies the TLS policy of `gate` to the connection.
-    pub fn adopt_through(&mut self, socket: socket2::Socket, gate: Gate) -> Connection {
+    pub(crate) fn adopt_through(&mut self, socket: socket2::Socket, gate: Gate) -> Connection {
         let connection = self.adopt(socket);
         match gate.takes_plain {
             true => self.endpoint(connection.index).layer = Layer::Undecided(gate),
@@ -233,7 +233,7 @@ impl Ring {
     }
 
     /// Whether the connection's output is held until a TLS handshake completes.
-    pub fn awaits_handshake(&mut self, connection: Connection) -> bool {
+    pub(crate) fn awaits_handshake(&mut self, connection: Connection) -> bool {
         self.tls(connection).is_some_and(|tls| !tls.is_established)
     }
 

@@ -16,12 +16,12 @@ pub(crate) struct LentSocket {
 impl LentSocket {
     /// Precondition: the ring has sent all output of the connection, and gets no more while this
     /// value exists.
-    pub fn new(ring: &mut Ring, connection: Connection) -> Option<Self> {
+    pub(crate) fn new(ring: &mut Ring, connection: Connection) -> Option<Self> {
         Some(Self { socket: ring.lend(connection)?, session: ring.session(connection) })
     }
 
     /// Never blocks: the frame is dropped if the socket's buffer is full.
-    pub fn send(&self, mut frame: Vec<u8>) {
+    pub(crate) fn send(&self, mut frame: Vec<u8>) {
         let Self { socket, session } = self;
         if let Some(mut session) = session.as_ref().map(SharedSession::lock) {
             session.seal(&[IoSlice::new(&std::mem::take(&mut frame))]);

@@ -18,8 +18,8 @@ const SHARING_BYTES: usize = 80;
 
 #[derive(Default)]
 pub(super) struct Meter {
-    pub bytes: usize,
-    pub unsent_bytes: usize,
+    pub(crate) bytes: usize,
+    pub(crate) unsent_bytes: usize,
     /// The number of queued slices of each shared buffer.
     slices: BTreeMap<usize, usize>,
     lent: BTreeMap<usize, Loan>,
@@ -63,18 +63,18 @@ impl Drop for Loan {
 }
 
 impl Meter {
-    pub fn add_slice(&mut self, slice: &SharedBytes) {
+    pub(crate) fn add_slice(&mut self, slice: &SharedBytes) {
         *self.slices.entry(slice.buffer_id()).or_insert_with(|| {
             self.bytes += slice.buffer_len() + SHARING_BYTES;
             0
         }) += 1;
     }
 
-    pub fn is_free(&self, slice: &SharedBytes) -> bool {
+    pub(crate) fn is_free(&self, slice: &SharedBytes) -> bool {
         self.lent.get(&slice.buffer_id()).is_some_and(|it| it.free_bytes > 0)
     }
 
-    pub fn remove_slice(&mut self, slice: &SharedBytes) {
+    pub(crate) fn remove_slice(&mut self, slice: &SharedBytes) {
         if let Entry::Occupied(mut loan) = self.lent.entry(slice.buffer_id()) {
             match loan.get().slices {
                 1 => self.lent_bytes -= loan.remove().free_bytes,

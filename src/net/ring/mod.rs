@@ -58,11 +58,12 @@ use std::time::Duration;
 use socket2::Socket;
 
 pub(crate) use self::lent::LentSocket;
-pub use bell::Doorbell;
-pub use direct::{AHEAD_BYTES_MAX, Appendable};
-pub use handshake_workers::HandshakeWorkers;
-pub use interface::{Interface, Io, NoUring, probe};
-pub use layer::{Failure, SharedSession};
+pub(crate) use bell::Doorbell;
+pub(crate) use direct::AHEAD_BYTES_MAX;
+pub(crate) use handshake_workers::HandshakeWorkers;
+pub(crate) use interface::probe;
+pub use interface::{Interface, Io, NoUring};
+pub(crate) use layer::{Failure, SharedSession};
 pub use owned::{BufferShape, OwnedRing};
 
 use crate::base::shared_bytes::SharedBytes;
@@ -104,7 +105,7 @@ impl Connection {
     }
 
     /// Reverses [`Connection::to_bits`].
-    pub fn from_bits(bits: u64) -> Self {
+    pub(crate) fn from_bits(bits: u64) -> Self {
         Self { index: bits as u32, generation: (bits >> 32) as u32 }
     }
 
@@ -245,7 +246,7 @@ impl Ring<[(); 0]> {
 /// The interface for roles.
 impl Ring {
     /// Accepts connections on a listening socket until [`Ring::stop_listening`].
-    pub fn listen(&mut self, socket: Socket) -> Listener {
+    pub(crate) fn listen(&mut self, socket: Socket) -> Listener {
         let listener = Listener(self.listeners.len() as u32);
         self.listeners.push(Some(ListeningSocket { socket, is_stopping: false }));
         self.listeners_changed = true;
@@ -253,7 +254,7 @@ impl Ring {
     }
 
     /// Stops accepting connections. Existing connections stay open.
-    pub fn stop_listening(&mut self, listener: Listener) {
+    pub(crate) fn stop_listening(&mut self, listener: Listener) {
         if let Some(listening) = &mut self.listeners[listener.0 as usize] {
             listening.is_stopping = true;
             self.listeners_changed = true;
@@ -261,7 +262,7 @@ impl Ring {
     }
 
     /// Takes ownership of a connected socket and starts receiving from it.
-    pub fn adopt(&mut self, socket: Socket) -> Connection {
+    pub(crate) fn adopt(&mut self, socket: Socket) -> Connection {
         self.insert(Endpoint::open(socket))
     }
 
@@ -272,7 +273,7 @@ impl Ring {
     }
 
     /// Like [`Ring::connect`], but with a small segment size, for a path that drops large packets.
-    pub fn connect_in_small_packets(&mut self, address: SocketAddr) -> Connection {
+    pub(crate) fn connect_in_small_packets(&mut self, address: SocketAddr) -> Connection {
         self.connect_with(socket::peer_socket_of_small_packets(address), address)
     }
 
@@ -332,7 +333,7 @@ impl Ring {
 
     /// Queues a header and payloads after the appended output, without copying large ones. Each
     /// payload is zero-padded to the payload alignment.
-    pub fn send_frame(
+    pub(crate) fn send_frame(
         &mut self,
         connection: Connection,
         header: Vec<u8>,
@@ -355,7 +356,7 @@ impl Ring {
     }
 
     /// Queues shared bytes after the appended output, without copying them.
-    pub fn send_shared(&mut self, connection: Connection, bytes: SharedBytes) {
+    pub(crate) fn send_shared(&mut self, connection: Connection, bytes: SharedBytes) {
         if let Some((endpoint, meter)) = self.live_with_meter(connection)
             && endpoint.takes_output()
         {
@@ -365,7 +366,7 @@ impl Ring {
     }
 
     /// Whether the peer has hung up, even if the corresponding event has not been delivered yet.
-    pub fn has_hung_up(&mut self, connection: Connection) -> bool {
+    pub(crate) fn has_hung_up(&mut self, connection: Connection) -> bool {
         let endpoint = self.live(connection);
         endpoint.is_none_or(|it| it.socket.as_ref().is_some_and(|it| has_hung_up(it.as_fd())))
     }
@@ -382,12 +383,12 @@ impl Ring {
     }
 
     /// False once the connection has been closed, even before that is reported.
-    pub fn is_live(&mut self, connection: Connection) -> bool {
+    pub(crate) fn is_live(&mut self, connection: Connection) -> bool {
         self.live(connection).is_some()
     }
 
     /// Bytes of output not yet written to the socket. A closing connection has none.
-    pub fn queued_bytes(&self, connection: Connection) -> usize {
+    pub(crate) fn queued_bytes(&self, connection: Connection) -> usize {
         self.get(connection).map_or(0, Endpoint::queued_bytes)
     }
 
@@ -454,7 +455,7 @@ impl Ring {
 
     /// Stops receiving, sends the queued output, then closes. A connection that is still connecting
     /// is closed at once.
-    pub fn close_after_flush(&mut self, connection: Connection) {
+    pub(crate) fn close_after_flush(&mut self, connection: Connection) {
         let Some(endpoint) = self.live(connection) else { return };
         match endpoint.stage {
             Stage::Connecting => self.close(connection),
@@ -468,12 +469,12 @@ impl Ring {
 
     /// Duplicates a connection's socket, for another thread to send on while the ring's owner does
     /// not. The connection stays open until both copies are closed.
-    pub fn lend(&mut self, connection: Connection) -> Option<Socket> {
+    pub(crate) fn lend(&mut self, connection: Connection) -> Option<Socket> {
         self.live(connection)?.socket.as_ref()?.try_clone().ok()
     }
 
     /// The bell that wakes this ring's owner from any thread.
-    pub fn doorbell(&self) -> Doorbell {
+    pub(crate) fn doorbell(&self) -> Doorbell {
         self.bell.clone()
     }
 }

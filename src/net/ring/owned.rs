@@ -36,7 +36,7 @@ impl Ring {
     }
 
     /// Like [`Ring::new`], but with custom buffers.
-    pub fn with_buffers(depth: u32, shape: BufferShape) -> Result<OwnedRing, RingError> {
+    pub(crate) fn with_buffers(depth: u32, shape: BufferShape) -> Result<OwnedRing, RingError> {
         Self::through(Io::Auto.choose()?, depth, shape)
     }
 
@@ -110,7 +110,7 @@ impl OwnedRing {
     ///
     /// A short timeout makes the kernel reprogram the CPU's timer twice per wait, which takes
     /// several microseconds in a virtual machine. An alarm is set once for many waits.
-    pub fn wake_within(&mut self, delay: Duration) -> io::Result<()> {
+    pub(crate) fn wake_within(&mut self, delay: Duration) -> io::Result<()> {
         let now = sys::monotonic();
         // An alarm that is about to ring too early is cheaper to move than to wake up for.
         if self.alarm.is_some_and(|alarm| now + delay / 2 < alarm && alarm <= now + delay) {
@@ -118,13 +118,6 @@ impl OwnedRing {
         }
         self.alarm = Some(now + delay);
         self.ring.bell.ring_after(delay)
-    }
-
-    pub fn interface(&self) -> Interface {
-        match self.driver {
-            Driver::Uring(_) => Interface::Uring,
-            Driver::Epoll(_) => Interface::Epoll,
-        }
     }
 }
 

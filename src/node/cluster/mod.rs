@@ -1,6 +1,6 @@
 //! How a node creates, joins, recovers and leaves its cluster.
 
-pub mod bootstrap;
-pub mod lifecycle;
-pub mod recovery;
-pub mod snapshots;
+pub(crate) mod bootstrap;
+pub(crate) mod lifecycle;
+pub(crate) mod recovery;
+pub(crate) mod snapshots;

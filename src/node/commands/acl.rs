@@ -32,7 +32,7 @@ const NO_FILE: CommandError = CommandError::text(
 
 /// Checks whether the client's user may run this command. A denial is counted and logged.
 #[cold]
-pub fn check(
+pub(crate) fn check(
     id: CommandId,
     argv: Arguments<'_, '_>,
     session: &Session,
@@ -58,7 +58,7 @@ fn call_site(database: u8, view: &NodeView<'_>) -> CallSite {
 
 /// Checks a queued command again after the client's permissions have changed. The error is part of
 /// the reply to EXEC.
-pub fn check_again(
+pub(crate) fn check_again(
     (id, database): (CommandId, u8),
     argv: Arguments<'_, '_>,
     session: &Session,
@@ -114,7 +114,7 @@ fn deny(
 }
 
 /// Logs a failed authentication.
-pub fn deny_login(command: &[u8], user: &[u8], session: &Session, view: &NodeView<'_>) {
+pub(crate) fn deny_login(command: &[u8], user: &[u8], session: &Session, view: &NodeView<'_>) {
     let context = context(session);
     let (object, user) = (command.to_vec(), user.to_vec());
     let name = String::from_utf8_lossy(command).to_lowercase();
@@ -123,12 +123,12 @@ pub fn deny_login(command: &[u8], user: &[u8], session: &Session, view: &NodeVie
 }
 
 /// Logs a denial at apply time. `session` is `None` if the client has disconnected.
-pub fn deny_script(denial: ScriptDenial, session: Option<&Session>, view: &NodeView<'_>) {
+pub(crate) fn deny_script(denial: ScriptDenial, session: Option<&Session>, view: &NodeView<'_>) {
     let ScriptDenial { denied, command, count } = denial;
     deny((denied, count), spec(command).name, session, view);
 }
 
-pub fn run(
+pub(crate) fn run(
     argv: Arguments<'_, '_>,
     session: &mut Session,
     view: &NodeView<'_>,

@@ -22,14 +22,14 @@ use crate::numbers::Millis;
 
 /// Sizes of a client's buffers, in bytes.
 #[derive(Clone, Copy, Debug)]
-pub struct Buffers {
-    pub input: usize,
+pub(crate) struct Buffers {
+    pub(crate) input: usize,
     /// Unused capacity of its input buffer.
-    pub input_free: usize,
-    pub output: usize,
+    pub(crate) input_free: usize,
+    pub(crate) output: usize,
 }
 
-pub fn run(
+pub(crate) fn run(
     argv: Arguments<'_, '_>,
     session: &mut Session,
     view: &NodeView<'_>,
@@ -110,7 +110,7 @@ fn is_printable(text: &[u8]) -> bool {
     text.iter().all(u8::is_ascii_graphic)
 }
 
-pub fn checked_name(name: &[u8]) -> Result<Vec<u8>, CommandError> {
+pub(crate) fn checked_name(name: &[u8]) -> Result<Vec<u8>, CommandError> {
     if is_printable(name) {
         return Ok(name.to_vec());
     }
@@ -195,7 +195,7 @@ fn only(property: Property) -> ClientFilter {
 ///
 /// The clients of a node that does not respond count as disconnected. But unless that node is known
 /// to be down, a command that is meant to restrain all clients must not claim to have done so.
-pub fn finish_survey(
+pub(crate) fn finish_survey(
     survey: &Survey,
     Findings { sum, missing, .. }: &Findings,
     session: &mut Session,
@@ -243,7 +243,7 @@ fn in_id_order(lines: &[u8]) -> String {
 }
 
 /// The `flags` field of CLIENT LIST.
-pub fn flags_of(session: &Session) -> String {
+pub(crate) fn flags_of(session: &Session) -> String {
     let marks = [
         ("O", session.monitors),
         ("S", session.is_replica()),
@@ -262,12 +262,12 @@ pub fn flags_of(session: &Session) -> String {
 
 /// Writes a client's line of CLIENT LIST. Arguments are parsed in place and replies share one
 /// buffer, so Redis's other memory fields are 0.
-pub fn describe(session: &Session, buffers: &Buffers, now_ms: Millis, out: &mut Vec<u8>) {
+pub(crate) fn describe(session: &Session, buffers: &Buffers, now_ms: Millis, out: &mut Vec<u8>) {
     describe_at(session, &last_command(session), buffers, now_ms, out);
 }
 
 /// Like [`describe`], with `command` as the last command.
-pub fn describe_at(
+pub(crate) fn describe_at(
     session: &Session,
     command: &str,
     buffers: &Buffers,

@@ -15,13 +15,13 @@ const FLAGS: &[u8] = b"AbBcdeEiIMNOPrRStTuUx";
 
 /// The command that a filter belongs to.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Purpose {
+pub(crate) enum Purpose {
     List,
     Kill,
 }
 
 /// Parses options and their values. If an option is repeated, its last value counts.
-pub fn parse(
+pub(crate) fn parse(
     purpose: Purpose,
     mut arguments: Arguments<'_, '_>,
     session: &Session,
@@ -151,7 +151,7 @@ fn parse_database(argument: &[u8], view: &NodeView<'_>) -> Result<u8, CommandErr
 }
 
 /// The client's TYPE.
-pub fn class_of(session: &Session) -> ClientClass {
+pub(crate) fn class_of(session: &Session) -> ClientClass {
     match session.subscriptions.is_empty() {
         _ if session.is_replica() => ClientClass::Replica,
         true => ClientClass::Normal,
@@ -160,7 +160,7 @@ pub fn class_of(session: &Session) -> ClientClass {
 }
 
 impl ClientFilter {
-    pub fn fits(&self, session: &Session, now_ms: Millis) -> bool {
+    pub(crate) fn fits(&self, session: &Session, now_ms: Millis) -> bool {
         let holds = |it: &Condition| has(session, &it.property, now_ms) != it.is_negated;
         let asks_for_remote =
             |it: &Condition| !it.is_negated && matches!(it.property, Property::LibraryName(_));

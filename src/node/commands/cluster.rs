@@ -23,14 +23,14 @@ use crate::shard::{Health, Shard};
 
 /// Refuses the commands of Redis Cluster on a standalone server. Applications probe with them, and
 /// some then use other key names. Tools that manage one shard need them in either mode.
-pub fn check_mode(session: &Session, view: &NodeView<'_>) -> Result<(), CommandError> {
+pub(crate) fn check_mode(session: &Session, view: &NodeView<'_>) -> Result<(), CommandError> {
     match mode::is_of_cluster(view) || session.is_direct && mode::is_shard(view) {
         true => Ok(()),
         false => Err(CommandError::text("ERR This instance has cluster support disabled")),
     }
 }
 
-pub fn run(
+pub(crate) fn run(
     argv: Arguments<'_, '_>,
     session: &mut Session,
     view: &NodeView<'_>,
@@ -106,7 +106,7 @@ fn refusal_of(name: &str, is_shard: bool) -> Option<&'static str> {
 
 /// CLUSTER INFO. The failure of another shard leaves the state `ok`, as in Redis without
 /// `cluster-require-full-coverage`, since clients such as ioredis use no shard while it is `fail`.
-pub fn info(raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
+pub(crate) fn info(raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
     let groups = groups(raft, view);
     let own = groups.iter().find(|group| group.is_own);
     let assigned: usize = groups.iter().map(|group| group.slots.len()).sum();
@@ -127,13 +127,13 @@ pub fn info(raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
     reply.verbatim(&(lines.join("\r\n") + "\r\n"));
 }
 
-pub fn nodes(session: &Session, raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
+pub(crate) fn nodes(session: &Session, raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
     let lines: Vec<_> = groups_for(session, raft, view).iter().flat_map(node_lines).collect();
     reply.verbatim(&(lines.join("\n") + "\n"));
 }
 
 /// The lines of CLUSTER NODES for the members that follow the leader `of`.
-pub fn replicas_of(
+pub(crate) fn replicas_of(
     of: &str,
     session: &Session,
     raft: &RaftReport,
@@ -153,7 +153,7 @@ pub fn replicas_of(
 
 /// Lists the links within this node's shard. One connection carries both directions, so each
 /// connected member is listed twice, as in Redis.
-pub fn links(raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
+pub(crate) fn links(raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
     let connected = raft.links.iter().filter_map(|link| {
         let status = raft.status.as_ref()?;
         let member = status.configuration.member(link.id)?;
@@ -178,7 +178,7 @@ pub fn links(raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
 }
 
 /// The id of a shard is that of its Raft cluster.
-pub fn shard_id(raft: &RaftReport, reply: &mut Reply) {
+pub(crate) fn shard_id(raft: &RaftReport, reply: &mut Reply) {
     reply.bulk(run_id(raft.cluster).as_bytes());
 }
 
@@ -221,7 +221,7 @@ fn map_refusal(view: &NodeView<'_>) -> Option<&'static str> {
 /// CLUSTER SLOTS: the ranges of hash slots in order, each with its leader first. As in Redis,
 /// replicas that are down or loading are left out, because clients connect to every node in the
 /// reply. A shard that is down keeps its ranges, because clients refuse a map with gaps.
-pub fn slots(session: &Session, raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
+pub(crate) fn slots(session: &Session, raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
     if let Some(refusal) = map_refusal(view) {
         return reply.error_text(refusal);
     }
@@ -258,7 +258,7 @@ fn write_zone(zone: Option<&str>, reply: &mut Reply) {
     }
 }
 
-pub fn shards(session: &Session, raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
+pub(crate) fn shards(session: &Session, raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
     if let Some(refusal) = map_refusal(view) {
         return reply.error_text(refusal);
     }
@@ -309,7 +309,7 @@ fn write_shard_node(node: &Node, role: &str, reply: &mut Reply) {
 /// ROLE. Every node that accepts writes is a master, and only the leader lists replicas. A node
 /// that is cut off from its leader is a replica that is trying to connect. In cluster mode,
 /// followers are replicas.
-pub fn role(raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
+pub(crate) fn role(raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
     let replicas = replicas(raft);
     let commit_index = raft.status.as_ref().map_or(0, |status| status.commit_index.0);
     if raft.is_cut_off {
@@ -345,7 +345,7 @@ pub fn role(raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
 
 /// WAIT numreplicas timeout. The client's earlier writes are already answered, and therefore
 /// committed.
-pub fn wait(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
+pub(crate) fn wait(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
     let (wanted, timeout_ms) = crate::engine::handlers::wait::parse(arguments)?;
     Ok(admin(AdminCommand::AwaitReplicas { wanted, timeout_ms }))
 }

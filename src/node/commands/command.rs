@@ -6,7 +6,7 @@ use crate::engine::base::reply::Reply;
 use crate::engine::command::{NodeCommand, describe};
 use crate::level::Level;
 
-pub fn run(
+pub(crate) fn run(
     argv: Arguments<'_, '_>,
     session: &mut Session,
     reply: &mut Reply,

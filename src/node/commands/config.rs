@@ -16,7 +16,7 @@ use crate::node::report::info::mode;
 use crate::node::shared::mail::AdminCommand;
 use crate::node::shared::session::is_acl_setting;
 
-pub fn run(
+pub(crate) fn run(
     argv: Arguments<'_, '_>,
     session: &mut Session,
     view: &NodeView<'_>,

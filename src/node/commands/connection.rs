@@ -31,7 +31,7 @@ type Credentials<'a> = (&'a [u8], &'a [u8]);
 /// PING. Health checks take PONG to mean that the node may receive clients and that a rolling
 /// restart may continue. So a node replies PONG only if it has the data, or if it is waiting for
 /// its peers to bootstrap a cluster.
-pub fn ping(
+pub(crate) fn ping(
     arguments: Arguments<'_, '_>,
     session: &Session,
     view: &NodeView<'_>,
@@ -57,7 +57,7 @@ pub fn ping(
     Ok(())
 }
 
-pub fn auth(
+pub(crate) fn auth(
     argv: Arguments<'_, '_>,
     session: &mut Session,
     view: &NodeView<'_>,
@@ -99,7 +99,7 @@ fn authenticate(
     Ok(())
 }
 
-pub fn hello(
+pub(crate) fn hello(
     argv: Arguments<'_, '_>,
     session: &mut Session,
     view: &NodeView<'_>,
@@ -182,7 +182,7 @@ fn write_hello(session: &Session, view: &NodeView<'_>, reply: &mut Reply) {
     }
 }
 
-pub fn select(
+pub(crate) fn select(
     arguments: Arguments<'_, '_>,
     session: &mut Session,
     view: &NodeView<'_>,
@@ -204,7 +204,7 @@ pub fn select(
 }
 
 /// Restores the state of a new connection, except for the library name and version.
-pub fn reset(session: &mut Session, view: &NodeView<'_>, reply: &mut Reply) {
+pub(crate) fn reset(session: &mut Session, view: &NodeView<'_>, reply: &mut Reply) {
     session.database = 0;
     session.protocol = Protocol::Resp2;
     let default_user = view.users.default_user();
@@ -224,7 +224,7 @@ pub fn reset(session: &mut Session, view: &NodeView<'_>, reply: &mut Reply) {
 }
 
 /// MONITOR: from now on, the client is sent the commands of all clients in its scope.
-pub fn monitor(
+pub(crate) fn monitor(
     argv: Arguments<'_, '_>,
     session: &mut Session,
     view: &NodeView<'_>,
@@ -239,7 +239,7 @@ pub fn monitor(
     Ok(Outcome::Replied)
 }
 
-pub fn begin_monitor(scope: Scope, session: &mut Session, view: &NodeView<'_>) {
+pub(crate) fn begin_monitor(scope: Scope, session: &mut Session, view: &NodeView<'_>) {
     session.monitors_cluster = scope == Scope::Cluster;
     if !std::mem::replace(&mut session.monitors, true) {
         view.shared.observed.monitoring.begin();
@@ -247,14 +247,14 @@ pub fn begin_monitor(scope: Scope, session: &mut Session, view: &NodeView<'_>) {
 }
 
 /// Ends MONITOR for this session.
-pub fn end_monitor(session: &mut Session, shared: &Shared) {
+pub(crate) fn end_monitor(session: &mut Session, shared: &Shared) {
     session.monitors_cluster = false;
     if std::mem::take(&mut session.monitors) {
         shared.observed.monitoring.end();
     }
 }
 
-pub fn time(reply: &mut Reply) {
+pub(crate) fn time(reply: &mut Reply) {
     write_time(reply, distinct_unix_micros());
 }
 
@@ -263,7 +263,7 @@ pub fn time(reply: &mut Reply) {
 /// There is no disk, so SAVE fails unless FORCE is also given. NOW does not wait for other nodes.
 /// Valkey's SAFE and FAILOVER change nothing: a node always waits until it can be spared, and
 /// transfers leadership. LEAVE, a Mayfly extension, removes this node from the cluster.
-pub fn shutdown(
+pub(crate) fn shutdown(
     arguments: Arguments<'_, '_>,
     view: &NodeView<'_>,
 ) -> Result<Outcome, CommandError> {

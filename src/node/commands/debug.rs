@@ -18,7 +18,7 @@ const SLEEP_MAX: Duration = Duration::from_secs(3600);
 const PACKED_BYTES_MAX: u64 = 4 << 30;
 
 /// The error for a client that may not use DEBUG.
-pub fn debug_refusal(session: &Session, view: &NodeView<'_>) -> Option<CommandError> {
+pub(crate) fn debug_refusal(session: &Session, view: &NodeView<'_>) -> Option<CommandError> {
     let is_allowed = match view.settings.get("enable-debug-command").as_str() {
         "yes" => true,
         "local" => session.peer.ip().is_loopback(),
@@ -34,7 +34,7 @@ pub fn debug_refusal(session: &Session, view: &NodeView<'_>) -> Option<CommandEr
 }
 
 /// Runs a subcommand that does not belong to the engine.
-pub fn run(
+pub(crate) fn run(
     argv: Arguments<'_, '_>,
     session: &mut Session,
     reply: &mut Reply,

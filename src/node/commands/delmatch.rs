@@ -8,7 +8,7 @@ use crate::engine::handlers::delmatch::Filter;
 const INCOMPLETE: &str = " (DELMATCH is incomplete: ";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PatternDelete {
+pub(crate) struct PatternDelete {
     /// The pattern and the options.
     arguments: Vec<Vec<u8>>,
     pub(crate) progress: Progress,
@@ -18,30 +18,30 @@ pub struct PatternDelete {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
     /// The log index of the first step, or 0 before it has run.
-    pub start: u64,
-    pub cursor: u64,
-    pub deleted: u64,
+    pub(crate) start: u64,
+    pub(crate) cursor: u64,
+    pub(crate) deleted: u64,
 }
 
 impl Progress {
-    pub fn encode(self) -> Vec<u8> {
+    pub(crate) fn encode(self) -> Vec<u8> {
         let Self { start, cursor, deleted } = self;
         format!("*3\r\n:{start}\r\n:{cursor}\r\n:{deleted}\r\n").into_bytes()
     }
 
-    pub fn decode(reply: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(reply: &[u8]) -> Option<Self> {
         let mut lines = str::from_utf8(reply).ok()?.strip_prefix("*3\r\n")?.lines();
         let mut next = || lines.next()?.strip_prefix(':')?.parse().ok();
         Some(Self { start: next()?, cursor: next()?, deleted: next()? })
     }
 
-    pub fn is_complete(self) -> bool {
+    pub(crate) fn is_complete(self) -> bool {
         self.start != 0 && self.cursor == 0
     }
 }
 
 /// Precondition: the arity has been checked.
-pub fn delmatch(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
+pub(crate) fn delmatch(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
     // Each step checks the type against the cluster level.
     Filter::parse(arguments[0], &arguments[1..])?;
     let arguments = arguments.iter().map(|argument| argument.to_vec()).collect();

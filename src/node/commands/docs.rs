@@ -9,7 +9,7 @@ use crate::engine::types::modules::Module;
 use crate::level::Level;
 
 /// COMMAND DOCS. Unknown names are skipped.
-pub fn docs(arguments: Arguments<'_, '_>, reply: &mut Reply) {
+pub(crate) fn docs(arguments: Arguments<'_, '_>, reply: &mut Reply) {
     let found = named(arguments, Level::HIGHEST);
     reply.map(found.len());
     for found in &found {

@@ -12,7 +12,7 @@ use crate::numbers::Millis;
 ///
 /// In Redis, FORCE discards the writes that the target still lacks at the timeout. Here it has no
 /// effect, because a member that lacks committed entries cannot be elected.
-pub fn failover(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
+pub(crate) fn failover(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
     let (mut target, mut timeout_ms) = (None, None);
     let (mut force, mut abort) = (false, false);
     let mut remaining = arguments;
@@ -61,7 +61,7 @@ fn timeout(argument: &[u8]) -> Result<Millis, CommandError> {
 /// Without an option, the leader transfers leadership once this node has caught up. With either
 /// option, this node starts an election immediately and skips pre-vote, since the leader may be
 /// down.
-pub fn cluster_failover(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
+pub(crate) fn cluster_failover(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
     let force = match arguments {
         [] => false,
         [argument] if is_keyword(argument, "FORCE") || is_keyword(argument, "TAKEOVER") => true,

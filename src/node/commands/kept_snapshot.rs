@@ -24,7 +24,7 @@ const GONE: CommandError = CommandError::text(
 
 /// `INFO` returns the snapshot's index, level and size. `index chunk offset` returns the chunk's
 /// size and checksum, and a piece of it.
-pub fn read(
+pub(crate) fn read(
     arguments: Arguments<'_, '_>,
     session: &Session,
     view: &NodeView<'_>,

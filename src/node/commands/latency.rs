@@ -16,7 +16,7 @@ use crate::node::shared::stats::latency::{
 };
 use crate::node::shared::stats::report::EngineReport;
 
-pub fn run(
+pub(crate) fn run(
     argv: Arguments<'_, '_>,
     session: &mut Session,
     view: &NodeView<'_>,
@@ -136,7 +136,12 @@ fn diagnosis(name: &str, event: &Event) -> String {
 
 /// LATENCY HISTOGRAM of the named commands, or of all. Naming a container such as CONFIG selects
 /// all its subcommands.
-pub fn histogram(names: &[String], engine: &EngineReport, view: &NodeView<'_>, reply: &mut Reply) {
+pub(crate) fn histogram(
+    names: &[String],
+    engine: &EngineReport,
+    view: &NodeView<'_>,
+    reply: &mut Reply,
+) {
     let counted = statistics::counted(engine, view);
     let is_asked = |name: &str| {
         let container = name.split('|').next().unwrap_or(name);

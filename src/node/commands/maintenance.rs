@@ -8,7 +8,7 @@ use crate::node::shared::session::maintenance::Maintenance;
 const ENDPOINT_TYPES: [&str; 4] = ["internal-ip", "internal-fqdn", "external-ip", "external-fqdn"];
 
 /// CLIENT MAINT_NOTIFICATIONS (ON|OFF) [MOVING-ENDPOINT-TYPE type]
-pub fn run(
+pub(crate) fn run(
     arguments: Arguments<'_, '_>,
     session: &mut Session,
     reply: &mut Reply,

@@ -14,7 +14,7 @@ use crate::node::shared::Shared;
 use crate::node::shared::stats::report::{EngineReport, RaftReport};
 use crate::sys;
 
-pub fn run(
+pub(crate) fn run(
     argv: Arguments<'_, '_>,
     session: &mut Session,
     view: &NodeView<'_>,
@@ -39,7 +39,12 @@ pub fn run(
 }
 
 /// MEMORY STATS. Fields about Redis's own allocator, buffers and tables are left out.
-pub fn stats(raft: &RaftReport, engine: &EngineReport, view: &NodeView<'_>, reply: &mut Reply) {
+pub(crate) fn stats(
+    raft: &RaftReport,
+    engine: &EngineReport,
+    view: &NodeView<'_>,
+    reply: &mut Reply,
+) {
     let usage = Usage::of(engine, view);
     let keys: usize = engine.databases.iter().map(|database| database.keys).sum();
     let log_bytes = raft.status.as_ref().map_or(0, |status| status.log_bytes);
@@ -69,7 +74,12 @@ pub fn stats(raft: &RaftReport, engine: &EngineReport, view: &NodeView<'_>, repl
 const SMALL_BYTES: u64 = 64 << 20;
 
 /// MEMORY DOCTOR
-pub fn doctor(raft: &RaftReport, engine: &EngineReport, view: &NodeView<'_>, reply: &mut Reply) {
+pub(crate) fn doctor(
+    raft: &RaftReport,
+    engine: &EngineReport,
+    view: &NodeView<'_>,
+    reply: &mut Reply,
+) {
     let log_bytes = raft.status.as_ref().map_or(0, |status| status.log_bytes) as u64;
     let defragments = view.settings.get("activedefrag") == "yes";
     let usage = Usage::of(engine, view);

@@ -33,7 +33,7 @@ fn restore_asking(arguments: Arguments<'_, '_>) -> Outcome {
 }
 
 /// Precondition: the arity has been checked.
-pub fn migrate(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
+pub(crate) fn migrate(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
     let [host, port, key, database, timeout, options @ ..] = arguments else {
         return Err(CommandError::Syntax);
     };

@@ -55,29 +55,29 @@ use crate::node::shared::mail::survey::{Scope, Survey};
 use crate::node::shared::session::{Session, is_keyword};
 use crate::node::shared::stats::report::{EngineReport, RaftReport};
 
-pub use acl::{check, check_again, deny_login, deny_script};
-pub use client::{Buffers, describe, finish_survey};
-pub use client_filter::class_of;
+pub(crate) use acl::{check, check_again, deny_login, deny_script};
+pub(crate) use client::{Buffers, describe, finish_survey};
+
 pub(crate) use cluster::check_mode as check_cluster_mode;
 pub(crate) use config::is_replicated;
-pub use connection::{end_monitor, reset};
-pub use debug::debug_refusal;
-pub use delmatch::PatternDelete;
-pub use pubsub::{is_subscription, subscriber_refusal};
-pub use raft::unproven;
-pub use scope::split as split_scope;
-pub use sentinel::{
+pub(crate) use connection::{end_monitor, reset};
+pub(crate) use debug::debug_refusal;
+pub(crate) use delmatch::PatternDelete;
+pub(crate) use pubsub::{is_subscription, subscriber_refusal};
+pub(crate) use raft::unproven;
+pub(crate) use scope::split as split_scope;
+pub(crate) use sentinel::{
     SWITCH_CHANNEL, SentinelQuery, is_sentinel, switch_message, users as sentinel_users,
 };
-pub use sentinel_port::{SentinelOutcome, confine as confine_sentinel, run as run_sentinel};
-pub use tracking::{PendingRedirect, finish_redirect};
+pub(crate) use sentinel_port::{SentinelOutcome, confine as confine_sentinel, run as run_sentinel};
+pub(crate) use tracking::{PendingRedirect, finish_redirect};
 
 /// The maximum length of an argument that is quoted in an error.
 const QUOTED_BYTES_MAX: usize = 128;
 
 /// The result of [`run`].
 #[derive(Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub(crate) enum Outcome {
     /// The reply is written.
     Replied,
     /// The reply is written, and is the last on this connection.
@@ -93,7 +93,7 @@ pub enum Outcome {
 
 /// What a suspended client waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Wait {
+pub(crate) enum Wait {
     /// The raft role runs the command and replies.
     Admin(AdminCommand),
     /// The raft and apply roles report, and [`finish_report`] writes the reply.
@@ -124,7 +124,7 @@ pub enum Wait {
 
 /// The command that asked for a report.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ReportKind {
+pub(crate) enum ReportKind {
     /// The names of the sections, in lower case.
     Info {
         sections: Vec<String>,
@@ -166,7 +166,7 @@ type Arguments<'a, 'b> = &'a [&'b [u8]];
 /// Runs a command that the node answers itself.
 ///
 /// Precondition: `argv[0]` is the name of `command`, and the arity has been checked.
-pub fn run(
+pub(crate) fn run(
     command: NodeCommand,
     argv: Arguments<'_, '_>,
     session: &mut Session,
@@ -263,7 +263,7 @@ fn action(argv: Arguments<'_, '_>) -> NodeAction {
 
 /// Whether a command must wait until all earlier commands of its client are answered. Most such
 /// commands are answered by another role, so their reply could otherwise overtake earlier ones.
-pub fn needs_order(command: NodeCommand, argv: Arguments<'_, '_>) -> bool {
+pub(crate) fn needs_order(command: NodeCommand, argv: Arguments<'_, '_>) -> bool {
     let is_one_of = |names: &[&str]| {
         let name = argv.get(1).copied().unwrap_or_default();
         names.iter().any(|candidate| name.eq_ignore_ascii_case(candidate.as_bytes()))
@@ -325,7 +325,7 @@ pub fn needs_order(command: NodeCommand, argv: Arguments<'_, '_>) -> bool {
 
 /// Redis's error for an unknown command. It quotes as many arguments as fit, or else names the
 /// missing feature.
-pub fn unknown_command(argv: Arguments<'_, '_>) -> String {
+pub(crate) fn unknown_command(argv: Arguments<'_, '_>) -> String {
     let name = excerpt(argv[0], QUOTED_BYTES_MAX);
     if let Some(feature) = missing_feature(argv[0]) {
         return format!("ERR unknown command '{name}': Mayfly does not support {feature}");
@@ -344,7 +344,7 @@ pub fn unknown_command(argv: Arguments<'_, '_>) -> String {
 }
 
 /// Writes the reply to a command that waited for a report.
-pub fn finish_report(
+pub(crate) fn finish_report(
     wait: &Wait,
     raft: &RaftReport,
     engine: &EngineReport,

@@ -14,7 +14,7 @@ use crate::engine::state::sharding::{CROSS_SLOT, Route, redirection};
 use crate::node::shared::session::Subscriptions;
 
 /// The error for a command that a subscribed RESP2 client may not send.
-pub fn subscriber_refusal(
+pub(crate) fn subscriber_refusal(
     spec: &'static CommandSpec,
     argv: Arguments<'_, '_>,
 ) -> Option<CommandError> {
@@ -42,7 +42,7 @@ pub fn subscriber_refusal(
 }
 
 /// Whether a command changes what its client subscribes to.
-pub fn is_subscription(command: NodeCommand) -> bool {
+pub(crate) fn is_subscription(command: NodeCommand) -> bool {
     matches!(
         command,
         NodeCommand::Subscribe
@@ -55,7 +55,7 @@ pub fn is_subscription(command: NodeCommand) -> bool {
 }
 
 /// Changes the client's subscriptions. Precondition: [`is_subscription`] holds for the command.
-pub fn change(
+pub(crate) fn change(
     command: NodeCommand,
     names: Arguments<'_, '_>,
     session: &mut Session,
@@ -172,7 +172,7 @@ fn unsubscribe(
 }
 
 /// PUBSUB. The apply role answers it.
-pub fn run(
+pub(crate) fn run(
     argv: Arguments<'_, '_>,
     session: &mut Session,
     view: &NodeView<'_>,

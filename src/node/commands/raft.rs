@@ -29,7 +29,7 @@ use crate::raft::types::Applicant;
 
 /// RAFT.CLUSTER INIT `[id]` `[NOW]` | JOIN address... | FORCE-RECOVER cluster last-log-id
 /// ACCEPT-DATA-LOSS. Other nodes also send STATE, and MAKE-WAY cluster id last-log-id.
-pub fn cluster(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
+pub(crate) fn cluster(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
     match arguments {
         [name, options @ .., now] if is_keyword(name, "INIT") && is_keyword(now, "NOW") => {
             init(options, true)
@@ -123,7 +123,7 @@ const FILE_NAME_BYTES_MAX: usize = 255;
 
 /// Answers RAFT.CLUSTER SENTINEL, ADDRESSES and PROFILE, which need no other role.
 /// Returns whether it was one of them.
-pub fn answer_directly(
+pub(crate) fn answer_directly(
     arguments: Arguments<'_, '_>,
     view: &NodeView<'_>,
     reply: &mut Reply,
@@ -140,7 +140,7 @@ pub fn answer_directly(
 }
 
 /// Rejects node-to-node commands from an unauthenticated peer, if peer authentication is required.
-pub fn require_peer_auth(
+pub(crate) fn require_peer_auth(
     outcome: Outcome,
     session: &Session,
     view: &NodeView<'_>,
@@ -160,7 +160,7 @@ fn check_peer(session: &Session, view: &NodeView<'_>) -> Result<(), CommandError
 }
 
 /// Logs that a client without peer authentication has sent a command of nodes. Returns its error.
-pub fn unproven(session: &Session, shared: &Shared, now_ms: Millis) -> CommandError {
+pub(crate) fn unproven(session: &Session, shared: &Shared, now_ms: Millis) -> CommandError {
     shared.refusals.log(&Failure::unproven(session.peer), now_ms);
     CommandError::text(
         "NOPERM only a node with this cluster's certificate (tls-cluster) or cluster-secret may \
@@ -222,7 +222,7 @@ fn parse_address(argument: &[u8]) -> Result<String, CommandError> {
 /// RAFT.NODE ADD | REMOVE | ENDS. A node sends ADD and ENDS about itself. They identify its process
 /// by incarnation id (BOOT); ADD also carries its node name (SLOT) and peer address, which no other
 /// node knows.
-pub fn node(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
+pub(crate) fn node(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
     match arguments {
         [name, id] if is_keyword(name, "REMOVE") => match parse_member_id(id)? {
             MemberId::NONE => Err(INVALID_NODE_ID),
@@ -297,7 +297,7 @@ fn parse_level(argument: &[u8]) -> Result<Level, CommandError> {
 const ADDED_BY_JOIN: CommandError = CommandError::text(ADDED_BY_JOIN_TEXT);
 
 /// RAFT.TRANSFER_LEADER `[id]`
-pub fn transfer_leader(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
+pub(crate) fn transfer_leader(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
     let target = match arguments {
         [] => None,
         [id] => match parse_member_id(id) {
@@ -312,7 +312,7 @@ pub fn transfer_leader(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandE
 }
 
 /// RAFT.NODESHUTDOWN id: if `id` is this node's, transfers leadership and shuts down.
-pub fn node_shutdown(id: &[u8], view: &NodeView<'_>) -> Result<Outcome, CommandError> {
+pub(crate) fn node_shutdown(id: &[u8], view: &NodeView<'_>) -> Result<Outcome, CommandError> {
     let own = view.shared.raft.member.load(Ordering::Relaxed);
     match parse_integer(id).and_then(|id| u64::try_from(id).ok()) {
         Some(id) if id == own && id != 0 => Ok(Outcome::Shutdown),
@@ -322,7 +322,7 @@ pub fn node_shutdown(id: &[u8], view: &NodeView<'_>) -> Result<Outcome, CommandE
 
 /// RAFT.WAIT_READY timeout `[SERVES|ROLL]`, with the timeout in milliseconds. Unlike WAIT, it
 /// cannot wait forever, since the request could then long outlive its client.
-pub fn wait_ready(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
+pub(crate) fn wait_ready(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
     let (timeout, goal) = match arguments {
         [timeout] => (timeout, Ready::Roll),
         [timeout, goal] if is_keyword(goal, "ROLL") => (timeout, Ready::Roll),
@@ -343,7 +343,7 @@ const WAIT_MS_MAX: i64 = 24 * 60 * 60 * 1000;
 
 /// RAFT.DEBUG COMPACT `[async]` | DIGEST | EXEC command | DIVERGE command. COMPACT replies the same
 /// with and without `async`, because it takes no time.
-pub fn debug(
+pub(crate) fn debug(
     arguments: Arguments<'_, '_>,
     session: &Session,
     view: &NodeView<'_>,
@@ -400,7 +400,7 @@ fn execute(
 }
 
 /// RAFT.CONFIG GET pattern | SET parameter value
-pub fn config(
+pub(crate) fn config(
     arguments: Arguments<'_, '_>,
     view: &NodeView<'_>,
     reply: &mut Reply,

@@ -15,7 +15,7 @@ use crate::node::redis::import::probe;
 const PROBE_BYTES_MAX: usize = 128 << 10;
 
 /// REPLICAOF. It goes through the log, so that all nodes know.
-pub fn replica_of(
+pub(crate) fn replica_of(
     arguments: Arguments<'_, '_>,
     view: &NodeView<'_>,
 ) -> Result<Outcome, CommandError> {
@@ -46,7 +46,7 @@ pub fn replica_of(
 
 /// `RAFT.PROBE id user password address...` replies with null while the probe runs, and then with
 /// OK or the reason for its failure.
-pub fn probe_source(
+pub(crate) fn probe_source(
     arguments: Arguments<'_, '_>,
     view: &NodeView<'_>,
     reply: &mut Reply,
@@ -66,7 +66,7 @@ pub fn probe_source(
 }
 
 /// The value of `replicaof` in CONFIG GET.
-pub fn source_address(view: &NodeView<'_>) -> String {
+pub(crate) fn source_address(view: &NodeView<'_>) -> String {
     let import = view.shared.importing.state();
     import.source().map_or(String::new(), |Source { host, port, .. }| {
         format!("{} {port}", String::from_utf8_lossy(host))

@@ -13,7 +13,7 @@ use crate::node::report::info::mode;
 use crate::node::shared::mail::survey::Scope;
 
 /// Splits the SCOPE option off a command that accepts it.
-pub fn split<'a, 'b>(argv: Arguments<'a, 'b>) -> (Arguments<'a, 'b>, Option<Scope>) {
+pub(crate) fn split<'a, 'b>(argv: Arguments<'a, 'b>) -> (Arguments<'a, 'b>, Option<Scope>) {
     let [rest @ .., option, value] = argv else { return (argv, None) };
     let is_accepted = match rest {
         [name] => is_keyword(name, "monitor"),
@@ -30,13 +30,13 @@ pub fn split<'a, 'b>(argv: Arguments<'a, 'b>) -> (Arguments<'a, 'b>, Option<Scop
 }
 
 /// The scope in which clients with these ids are to be found.
-pub fn of_ids(ids: &[u64], view: &NodeView<'_>) -> Scope {
+pub(crate) fn of_ids(ids: &[u64], view: &NodeView<'_>) -> Scope {
     let are_local = ids.iter().all(|id| view.shared.net.client_ids.contains(*id));
     if are_local { Scope::Node } else { Scope::Cluster }
 }
 
 /// The scope of a command that names neither a scope nor client ids.
-pub fn default(session: &Session, view: &NodeView<'_>) -> Scope {
+pub(crate) fn default(session: &Session, view: &NodeView<'_>) -> Scope {
     // The entry node forwards a command only if it is to cover all nodes.
     let is_forwarded = session.forwarded_for.is_some();
     if mode::is_of_cluster(view) && !is_forwarded { Scope::Node } else { Scope::Cluster }

@@ -35,7 +35,7 @@ use crate::node::shared::status::state::NodeState;
 
 /// The report that a client of the discovery port asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SentinelQuery {
+pub(crate) enum SentinelQuery {
     Masters,
     /// The master's fields, not wrapped in a list.
     Master,
@@ -49,10 +49,10 @@ pub enum SentinelQuery {
 }
 
 /// The channel on which leader changes are published.
-pub const SWITCH_CHANNEL: &str = "+switch-master";
+pub(crate) const SWITCH_CHANNEL: &str = "+switch-master";
 
 /// The payload of a message on [`SWITCH_CHANNEL`].
-pub fn switch_message(name: &str, previous: &str, leader: &str) -> String {
+pub(crate) fn switch_message(name: &str, previous: &str, leader: &str) -> String {
     let place = |address| {
         let (host, port) = info::host_and_port(address);
         format!("{host} {port}")
@@ -62,7 +62,7 @@ pub fn switch_message(name: &str, previous: &str, leader: &str) -> String {
 
 /// The users of a discovery port that has its own password. With an empty password, anyone may
 /// query but nobody may trigger a failover or disconnect other clients.
-pub fn users(password: &str) -> Acl {
+pub(crate) fn users(password: &str) -> Acl {
     let with_password = [&b">"[..], &raw::bytes(password)].concat();
     let rules: &[&[u8]] = match password {
         "" => &[b"-failover", b"-client|kill"],
@@ -75,18 +75,18 @@ pub fn users(password: &str) -> Acl {
 
 /// Whether a client is a real Redis Sentinel, judging by its connection name. A Sentinel that
 /// mistakes this node for a replica of its master would send REPLICAOF and so replace all data.
-pub fn is_sentinel(session: &Session) -> bool {
+pub(crate) fn is_sentinel(session: &Session) -> bool {
     session.name.starts_with(b"sentinel-") && session.name.ends_with(b"-cmd")
 }
 
 /// Whether this is RAFT.CLUSTER SENTINEL, with which another member asks for this node's discovery
 /// port.
-pub fn is_port_request(arguments: Arguments<'_, '_>) -> bool {
+pub(crate) fn is_port_request(arguments: Arguments<'_, '_>) -> bool {
     matches!(arguments, [name] if is_keyword(name, "SENTINEL"))
 }
 
 /// Replies with the discovery port, or 0 if there is none.
-pub fn port(view: &NodeView<'_>, reply: &mut Reply) {
+pub(crate) fn port(view: &NodeView<'_>, reply: &mut Reply) {
     reply.integer(view.settings.get("sentinel-port").parse().unwrap_or(0));
 }
 
@@ -169,7 +169,12 @@ pub(super) fn run_subcommand(
 }
 
 /// Writes the reply to a command that waited for a report.
-pub fn finish(lookup: &SentinelQuery, raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
+pub(crate) fn finish(
+    lookup: &SentinelQuery,
+    raft: &RaftReport,
+    view: &NodeView<'_>,
+    reply: &mut Reply,
+) {
     let (nodes, state) = (members(raft, view), view.shared.state());
     let Some((master, replicas)) = nodes.split_first() else {
         return finish_unknown(lookup, view, reply);

@@ -29,14 +29,14 @@ const OWN_CONNECTION: [&str; 14] = [
 const NOT_AUTHENTICATED: CommandError = CommandError::text("NOAUTH Authentication required.");
 
 /// The result of a command on the discovery port.
-pub enum SentinelOutcome {
+pub(crate) enum SentinelOutcome {
     /// The command behaves as it does on the client port, and has not run yet.
     Ordinary(NodeCommand),
     Here(Outcome),
 }
 
 /// Runs a command from the discovery port, unless it is an ordinary command.
-pub fn run(
+pub(crate) fn run(
     argv: Arguments<'_, '_>,
     session: &Session,
     view: &NodeView<'_>,
@@ -139,7 +139,7 @@ fn describe_commands(
 /// Keeps the effects of an ordinary command from reaching the apply role. Messages on this port do
 /// not come from the log, and its clients read no keys, so they get no invalidations. They see
 /// only each other.
-pub fn confine(outcome: Outcome, session: &mut Session, reply: &mut Reply) -> Outcome {
+pub(crate) fn confine(outcome: Outcome, session: &mut Session, reply: &mut Reply) -> Outcome {
     session.subscriptions.take_changes();
     session.take_tracking_change();
     match outcome {

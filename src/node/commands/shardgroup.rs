@@ -11,7 +11,7 @@ use crate::shard::View;
 const STABLE: i64 = 1;
 
 /// RAFT.SHARDGROUP GET | LINK address
-pub fn run(
+pub(crate) fn run(
     arguments: Arguments<'_, '_>,
     view: &NodeView<'_>,
     reply: &mut Reply,

@@ -12,7 +12,7 @@ use crate::node::shared::stats::commandlog::{LogEntry, LogKind};
 /// The number of entries that SLOWLOG GET shows by default.
 const GET_DEFAULT: usize = 10;
 
-pub fn slowlog(
+pub(crate) fn slowlog(
     argv: Arguments<'_, '_>,
     session: &mut Session,
     view: &NodeView<'_>,
@@ -32,7 +32,7 @@ pub fn slowlog(
     Ok(Outcome::Replied)
 }
 
-pub fn commandlog(
+pub(crate) fn commandlog(
     argv: Arguments<'_, '_>,
     session: &mut Session,
     view: &NodeView<'_>,

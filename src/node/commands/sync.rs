@@ -25,7 +25,7 @@ const FAILURE_BYTES_MAX: usize = 1024;
 const VALKEY_WITH_FIELD_DEADLINES: i64 = 9;
 
 /// REPLCONF. `mayfly backup` reports its schedule and its progress with it, which go into the log.
-pub fn replconf(
+pub(crate) fn replconf(
     arguments: Arguments<'_, '_>,
     session: &mut Session,
     view: &NodeView<'_>,
@@ -188,7 +188,7 @@ fn set(request: &mut Request, option: &[u8], value: &[u8]) -> Result<(), Command
 }
 
 /// SYNC, or PSYNC with its arguments.
-pub fn sync(
+pub(crate) fn sync(
     arguments: Arguments<'_, '_>,
     session: &Session,
     view: &NodeView<'_>,

@@ -11,30 +11,30 @@ use crate::raft::Status;
 use crate::raft::types::Member;
 use crate::shard::{self, Health, Record, Shard, SlotSet};
 
-pub struct Node {
-    pub id: String,
-    pub host: String,
-    pub port: u16,
-    pub peer_port: u16,
-    pub is_self: bool,
-    pub is_leader: bool,
-    pub health: Health,
+pub(crate) struct Node {
+    pub(crate) id: String,
+    pub(crate) host: String,
+    pub(crate) port: u16,
+    pub(crate) peer_port: u16,
+    pub(crate) is_self: bool,
+    pub(crate) is_leader: bool,
+    pub(crate) health: Health,
     /// How much of its shard's log it has. It is 0 for the nodes of other shards.
-    pub offset: u64,
+    pub(crate) offset: u64,
     /// Only [`groups_for`] fills it.
-    pub profile: Profile,
+    pub(crate) profile: Profile,
 }
 
 /// A shard as clients see it.
-pub struct Group {
+pub(crate) struct Group {
     /// Not empty. The first is presented as the master, and the others as its replicas.
-    pub nodes: Vec<Node>,
-    pub slots: SlotSet,
+    pub(crate) nodes: Vec<Node>,
+    pub(crate) slots: SlotSet,
     /// The highest epoch of its slots. In an unsharded cluster, it is the Raft term.
-    pub epoch: u64,
-    pub is_own: bool,
+    pub(crate) epoch: u64,
+    pub(crate) is_own: bool,
     /// It can run commands, as far as this node knows.
-    pub is_up: bool,
+    pub(crate) is_up: bool,
 }
 
 impl Node {
@@ -84,19 +84,19 @@ impl Node {
         Self { is_self: true, ..node }
     }
 
-    pub fn is_connected(&self) -> bool {
+    pub(crate) fn is_connected(&self) -> bool {
         self.health != Health::Failed
     }
 
     /// Whether clients can use it. A learner would reply LOADING.
-    pub fn is_online(&self) -> bool {
+    pub(crate) fn is_online(&self) -> bool {
         self.health == Health::Online
     }
 }
 
 /// The members of this node's Raft cluster, starting with the one to send writes to. That is the
 /// leader or, if there is none, this node, which queues writes until one is elected.
-pub fn members(raft: &RaftReport, view: &NodeView<'_>) -> Vec<Node> {
+pub(crate) fn members(raft: &RaftReport, view: &NodeView<'_>) -> Vec<Node> {
     let Some(status) = &raft.status else { return vec![Node::alone(view)] };
     let members = status.configuration.members.iter();
     let mut nodes: Vec<_> = members.map(|member| Node::of_member(member, status, raft)).collect();
@@ -108,7 +108,7 @@ pub fn members(raft: &RaftReport, view: &NodeView<'_>) -> Vec<Node> {
 
 /// All shards, sorted by name. Another shard is left out if it has been removed, or has not
 /// reported its nodes yet.
-pub fn groups(raft: &RaftReport, view: &NodeView<'_>) -> Vec<Group> {
+pub(crate) fn groups(raft: &RaftReport, view: &NodeView<'_>) -> Vec<Group> {
     let status = raft.status.as_ref();
     let has_leader = status.is_some_and(|status| status.leader_id.is_some());
     let mut groups = match view.shared.sharding.get() {
@@ -135,7 +135,7 @@ pub fn groups(raft: &RaftReport, view: &NodeView<'_>) -> Vec<Group> {
 }
 
 /// Like [`groups`], with the nodes' profiles, and with the ports that this client can use.
-pub fn groups_for(session: &Session, raft: &RaftReport, view: &NodeView<'_>) -> Vec<Group> {
+pub(crate) fn groups_for(session: &Session, raft: &RaftReport, view: &NodeView<'_>) -> Vec<Group> {
     let mut groups = groups(raft, view);
     for node in groups.iter_mut().flat_map(|group| &mut group.nodes) {
         let address = format!("{}:{}", node.host, node.port);

@@ -13,7 +13,7 @@ use crate::node::shared::session::tracking::{Mode, Redirect, Tracking};
 
 /// The parsed options of CLIENT TRACKING.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Request {
+pub(crate) struct Request {
     is_on: bool,
     opts_in: bool,
     opts_out: bool,
@@ -24,15 +24,15 @@ pub struct Request {
 
 /// CLIENT TRACKING with REDIRECT, which waits until its target is found.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PendingRedirect {
-    pub id: i64,
-    pub scope: Scope,
+pub(crate) struct PendingRedirect {
+    pub(crate) id: i64,
+    pub(crate) scope: Scope,
     /// The other options. An error in them is reported only if the redirect target exists.
     request: Result<Request, CommandError>,
 }
 
 /// CLIENT TRACKING (ON|OFF) [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]
-pub fn run(
+pub(crate) fn run(
     arguments: Arguments<'_, '_>,
     session: &mut Session,
     view: &NodeView<'_>,
@@ -56,7 +56,7 @@ pub fn run(
 }
 
 /// Writes the reply to a command that waited for the target of its redirection.
-pub fn finish_redirect(
+pub(crate) fn finish_redirect(
     redirecting: &PendingRedirect,
     findings: &Findings,
     session: &mut Session,
@@ -233,7 +233,7 @@ fn overlapping<'a>(prefixes: impl Iterator<Item = &'a Vec<u8>>) -> BTreeSet<&'a 
 }
 
 /// CLIENT CACHING (YES|NO)
-pub fn caching(
+pub(crate) fn caching(
     argument: &[u8],
     session: &mut Session,
     reply: &mut Reply,
@@ -265,7 +265,7 @@ pub fn caching(
 }
 
 /// CLIENT TRACKINGINFO
-pub fn info(session: &Session, reply: &mut Reply) {
+pub(crate) fn info(session: &Session, reply: &mut Reply) {
     let tracking = session.tracking.as_deref();
     let is = |mode: Mode| tracking.is_some_and(|it| it.mode == mode);
     let says = |caching: bool| tracking.is_some_and(|it| it.caching == Some(caching));

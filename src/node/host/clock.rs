@@ -18,7 +18,7 @@ const AHEAD_MICROS_MAX: u64 = 10_000;
 const READINGS_MAX: usize = 4;
 
 /// Nanoseconds since an arbitrary moment of this process, to measure durations.
-pub fn nanoseconds() -> u64 {
+pub(crate) fn nanoseconds() -> u64 {
     static ORIGIN: LazyLock<Duration> = LazyLock::new(sys::monotonic);
     #[cfg(test)]
     if let Some(time) = super::virtual_time::step() {
@@ -30,7 +30,7 @@ pub fn nanoseconds() -> u64 {
 
 /// The clock for read leases and the log clock. Unlike the monotonic clock, it keeps counting while
 /// the machine is suspended.
-pub fn lease_clock_ms() -> Millis {
+pub(crate) fn lease_clock_ms() -> Millis {
     #[cfg(test)]
     if let Some(time) = super::virtual_time::read() {
         return time.as_millis() as u64;
@@ -39,7 +39,7 @@ pub fn lease_clock_ms() -> Millis {
 }
 
 /// Seconds since the Unix epoch.
-pub fn unix_seconds() -> u64 {
+pub(crate) fn unix_seconds() -> u64 {
     sys::since_epoch().as_secs()
 }
 
@@ -71,16 +71,16 @@ fn micros_after(last: u64, now: u64) -> u64 {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Clock {
+pub(crate) struct Clock {
     origin: Duration,
 }
 
 impl Clock {
-    pub fn start() -> Self {
+    pub(crate) fn start() -> Self {
         Self { origin: sys::monotonic() }
     }
 
-    pub fn now(&self) -> Now {
+    pub(crate) fn now(&self) -> Now {
         #[cfg(test)]
         if let Some(ms) = super::virtual_time::read().map(|it| it.as_millis() as u64) {
             return Now { monotonic_ms: ms, unix_ms: super::virtual_time::START_UNIX_MS + ms };
@@ -95,16 +95,16 @@ impl Clock {
 
 /// [`lease_clock_ms`] and the wall clock, at the same instant.
 pub(crate) struct Reading {
-    pub now: Now,
+    pub(crate) now: Now,
     /// The microseconds after `now.unix_ms`.
-    pub micros: u64,
+    pub(crate) micros: u64,
 }
 
 impl Reading {
     /// A pause between the two clocks would look like a step of the wall clock. There was none if
     /// that clock still shows the millisecond of an `earlier` reading.
     #[inline]
-    pub fn after(earlier: Now) -> Self {
+    pub(crate) fn after(earlier: Now) -> Self {
         let mut reading = Self { now: earlier, micros: 0 };
         for _ in 0..READINGS_MAX {
             let before_ms = reading.now.unix_ms;
@@ -120,7 +120,7 @@ impl Reading {
 
 /// Detects machine suspensions and jumps of the wall clock.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Machine {
+pub(crate) struct Machine {
     /// The total time for which the machine is known to have been suspended.
     suspended_ms: Millis,
     /// The wall clock minus the elapsed time, as last seen.
@@ -129,7 +129,7 @@ pub struct Machine {
 
 impl Machine {
     /// Returns the size of the jump if the wall clock has jumped since the last call.
-    pub fn look(&mut self, now: Now) -> Option<i64> {
+    pub(crate) fn look(&mut self, now: Now) -> Option<i64> {
         self.look_at(now, sys::suspended().as_millis() as u64)
     }
 
@@ -142,7 +142,7 @@ impl Machine {
     }
 
     /// Adds the time for which the machine is known to have been suspended.
-    pub fn awake(&self, now: Now) -> Now {
+    pub(crate) fn awake(&self, now: Now) -> Now {
         Now { monotonic_ms: now.monotonic_ms + self.suspended_ms, ..now }
     }
 }

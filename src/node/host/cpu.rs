@@ -9,7 +9,7 @@ use crate::sys;
 
 /// The CPUs of this process. Without sysfs, siblings and NUMA nodes are unknown; without the
 /// affinity mask, so are the CPU numbers.
-pub fn topology() -> Topology {
+pub(crate) fn topology() -> Topology {
     // The smaller of the affinity mask and the cgroup's quota.
     let usable = thread::available_parallelism().ok().map(usize::from);
     let allowed = sys::available_cpus().unwrap_or_else(|_| (0..usable.unwrap_or(1)).collect());

@@ -2,17 +2,17 @@
 //! resource usage of its process. Imports nothing else of `node`.
 
 pub(crate) mod cgroup;
-pub mod clock;
-pub mod cpu;
-pub mod panics;
-pub mod placement;
-pub mod predecessor;
-pub mod process;
-pub mod signals;
+pub(crate) mod clock;
+pub(crate) mod cpu;
+pub(crate) mod panics;
+pub(crate) mod placement;
+pub(crate) mod predecessor;
+pub(crate) mod process;
+pub(crate) mod signals;
 pub(crate) mod stalls;
-pub mod system_check;
+pub(crate) mod system_check;
 pub(crate) mod tasks;
-pub mod tcp_table;
-pub mod topology;
+pub(crate) mod tcp_table;
+pub(crate) mod topology;
 #[cfg(test)]
 pub(crate) mod virtual_time;

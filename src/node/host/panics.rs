@@ -13,7 +13,7 @@ thread_local! {
 }
 
 /// Installs the panic hook of the process.
-pub fn abort_on_panic() {
+pub(crate) fn abort_on_panic() {
     // The default hook writes to stderr itself, which may block.
     panic::set_hook(Box::new(|info| {
         if MAY_UNWIND.get() {
@@ -37,17 +37,17 @@ fn describe(info: &PanicHookInfo<'_>) -> String {
 
 /// Sets whether panics on this thread unwind, until it is dropped. A panic that unwinds through it
 /// was not caught, and aborts the process.
-pub struct Scope {
+pub(crate) struct Scope {
     outer: bool,
 }
 
 impl Scope {
     #[inline]
-    pub fn unwinding() -> Self {
+    pub(crate) fn unwinding() -> Self {
         Self { outer: MAY_UNWIND.replace(true) }
     }
 
-    pub fn aborting() -> Self {
+    pub(crate) fn aborting() -> Self {
         Self { outer: MAY_UNWIND.replace(false) }
     }
 }

@@ -27,28 +27,28 @@ const SPLIT_CORES_MIN: usize = 3;
 /// Invariants: the raft and apply roles are each on exactly one core; net roles are numbered from 0
 /// without gaps; no two cores share a CPU; every core has a role.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Layout {
-    pub cores: Vec<CorePlan>,
+pub(crate) struct Layout {
+    pub(crate) cores: Vec<CorePlan>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CorePlan {
+pub(crate) struct CorePlan {
     /// `None`: the scheduler chooses.
-    pub cpu: Option<usize>,
-    pub roles: Roles,
+    pub(crate) cpu: Option<usize>,
+    pub(crate) roles: Roles,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Roles {
+pub(crate) struct Roles {
     /// The number of the net role that runs here.
-    pub net: Option<Stream>,
-    pub raft: bool,
-    pub apply: bool,
+    pub(crate) net: Option<Stream>,
+    pub(crate) raft: bool,
+    pub(crate) apply: bool,
 }
 
 /// Why the requested placement is impossible on the available CPUs.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum PlacementError {
+pub(crate) enum PlacementError {
     #[error("{option} names CPU {cpu}, but this process may run on CPUs {} only", Cpus(.available))]
     NotAvailable { option: &'static str, cpu: usize, available: Vec<usize> },
     #[error(
@@ -203,12 +203,12 @@ fn pinned(raft: usize, apply: usize, nets: &[usize]) -> Layout {
 
 impl Layout {
     /// The number of net roles, which are numbered from 0.
-    pub fn net_count(&self) -> usize {
+    pub(crate) fn net_count(&self) -> usize {
         self.cores.iter().filter(|core| core.roles.net.is_some()).count()
     }
 
     /// Leaves the choice of CPUs to the scheduler.
-    pub fn unpin(&mut self) {
+    pub(crate) fn unpin(&mut self) {
         self.cores.iter_mut().for_each(|core| core.cpu = None);
     }
 

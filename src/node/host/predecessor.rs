@@ -11,7 +11,7 @@ const LISTENS: &str = "0A";
 
 /// Whether any connection has one of these ports at either end. Precondition: nothing listens on
 /// them yet, so such connections belong to a predecessor.
-pub fn are_left(ports: &[u16]) -> bool {
+pub(crate) fn are_left(ports: &[u16]) -> bool {
     tables().iter().flatten().any(|table| names_one_of(table, ports))
 }
 

@@ -14,24 +14,24 @@ const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Sizes in bytes.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Memory {
-    pub resident: u64,
-    pub resident_peak: u64,
-    pub system: u64,
+pub(crate) struct Memory {
+    pub(crate) resident: u64,
+    pub(crate) resident_peak: u64,
+    pub(crate) system: u64,
 }
 
 /// Seconds of CPU time, of one thread or of all.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct CpuSeconds {
-    pub user: f64,
-    pub system: f64,
+pub(crate) struct CpuSeconds {
+    pub(crate) user: f64,
+    pub(crate) system: f64,
     /// CPU time of child processes that have exited.
-    pub children_user: f64,
-    pub children_system: f64,
+    pub(crate) children_user: f64,
+    pub(crate) children_system: f64,
 }
 
 /// Reads the memory usage. An unreadable value is reported as 0, so that INFO never fails.
-pub fn memory() -> Memory {
+pub(crate) fn memory() -> Memory {
     static SYSTEM: OnceLock<u64> = OnceLock::new();
     let status = status().unwrap_or_default();
     // A failure is not cached, since the process may only be out of file descriptors.
@@ -78,12 +78,12 @@ fn kilobytes(text: &str, name: &str) -> u64 {
     number.and_then(|number| number.parse::<u64>().ok()).unwrap_or(0) * 1024
 }
 
-pub fn cpu_seconds() -> CpuSeconds {
+pub(crate) fn cpu_seconds() -> CpuSeconds {
     cpu_seconds_of(libc::RUSAGE_SELF)
 }
 
 /// The CPU time of the calling thread alone.
-pub fn thread_cpu_seconds() -> CpuSeconds {
+pub(crate) fn thread_cpu_seconds() -> CpuSeconds {
     cpu_seconds_of(libc::RUSAGE_THREAD)
 }
 
@@ -100,11 +100,11 @@ fn cpu_seconds_of(who: libc::c_int) -> CpuSeconds {
 }
 
 /// The file from which other threads can read the CPU time of the calling one.
-pub fn thread_stat() -> PathBuf {
+pub(crate) fn thread_stat() -> PathBuf {
     fs::canonicalize("/proc/thread-self/stat").unwrap_or_default()
 }
 
-pub fn cpu_seconds_at(stat: &Path) -> CpuSeconds {
+pub(crate) fn cpu_seconds_at(stat: &Path) -> CpuSeconds {
     parse_cpu_seconds(&fs::read_to_string(stat).unwrap_or_default())
 }
 
@@ -126,7 +126,7 @@ fn parse_cpu_seconds(stat: &str) -> CpuSeconds {
 }
 
 /// Name and release of the kernel, and the architecture.
-pub fn operating_system() -> String {
+pub(crate) fn operating_system() -> String {
     static RELEASE: LazyLock<String> =
         LazyLock::new(|| read("/proc/sys/kernel/osrelease").unwrap_or_default());
     format!("Linux {} {}", RELEASE.trim(), std::env::consts::ARCH)

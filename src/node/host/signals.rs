@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGKILL, SIGSEGV, SIGTERM};
 
-pub struct Signals {
+pub(crate) struct Signals {
     stop: Arc<AtomicBool>,
     /// Set by SIGINT, which usually means that someone at a terminal is waiting for the exit.
     interrupt: Arc<AtomicBool>,
@@ -21,12 +21,12 @@ pub struct Signals {
 
 impl Signals {
     /// Handles SIGINT and SIGTERM.
-    pub fn of_stop() -> io::Result<Self> {
+    pub(crate) fn of_stop() -> io::Result<Self> {
         Self::register(&[])
     }
 
     /// Handles SIGINT, SIGTERM and SIGCHLD.
-    pub fn of_stop_and_children() -> io::Result<Self> {
+    pub(crate) fn of_stop_and_children() -> io::Result<Self> {
         Self::register(&[SIGCHLD])
     }
 
@@ -55,23 +55,23 @@ impl Signals {
         Ok(Self { stop, interrupt, wake })
     }
 
-    pub fn stop_requested(&self) -> bool {
+    pub(crate) fn stop_requested(&self) -> bool {
         self.stop.load(Ordering::SeqCst)
     }
 
     /// Makes [`Self::stop_requested`] report only requests from now on.
-    pub fn rearm(&self) {
+    pub(crate) fn rearm(&self) {
         self.stop.store(false, Ordering::SeqCst);
     }
 
     /// Whether the node must stop without waiting for other nodes: after a SIGINT, or after a
     /// second request since [`Self::rearm`].
-    pub fn is_urgent(&self) -> bool {
+    pub(crate) fn is_urgent(&self) -> bool {
         self.interrupt.load(Ordering::SeqCst) || self.stop_requested()
     }
 
     /// Sleeps until a stop is requested.
-    pub fn wait_for_stop(&self) -> io::Result<()> {
+    pub(crate) fn wait_for_stop(&self) -> io::Result<()> {
         while !self.stop_requested() {
             self.sleep(None)?;
         }
@@ -79,7 +79,7 @@ impl Signals {
     }
 
     /// Sleeps until any signal arrives, for at most `longest`.
-    pub fn wait(&self, longest: Duration) -> io::Result<()> {
+    pub(crate) fn wait(&self, longest: Duration) -> io::Result<()> {
         // A zero timeout is not valid for a socket read.
         self.sleep(Some(longest.max(Duration::from_millis(1))))
     }
@@ -96,13 +96,13 @@ impl Signals {
 }
 
 /// Makes this process stop as if it had received SIGTERM.
-pub fn request_stop() -> io::Result<()> {
+pub(crate) fn request_stop() -> io::Result<()> {
     signal_hook::low_level::raise(SIGTERM)
 }
 
 /// Terminates this process with SIGKILL (like the OOM killer) if `kills` is set, otherwise with
 /// SIGSEGV.
-pub fn crash(kills: bool) -> ! {
+pub(crate) fn crash(kills: bool) -> ! {
     crate::logging::flush();
     // Rust's own SIGSEGV handler returns if no instruction faulted, so use the default handler. If
     // the signal fails, the abort still crashes the process.

@@ -24,7 +24,7 @@ pub(crate) struct CoreLoads(Mutex<Vec<Load>>);
 impl CoreLoads {
     /// The load of a starved core if there is one, or else of the busiest. The cores share one CPU
     /// quota, so a starved one reports the running time of them all.
-    pub fn worst(&self) -> Load {
+    pub(crate) fn worst(&self) -> Load {
         let loads = self.lock();
         let rank = |it: &Load| (it.is_starved(), it.running_percent + it.stalled_percent);
         let mut worst = loads.iter().copied().max_by_key(rank).unwrap_or_default();
@@ -48,7 +48,7 @@ pub(crate) struct StallMeter {
 
 impl StallMeter {
     /// Call it on the core's thread.
-    pub fn new(loads: &CoreLoads, now_ms: Millis) -> Self {
+    pub(crate) fn new(loads: &CoreLoads, now_ms: Millis) -> Self {
         let mut loads = loads.lock();
         loads.push(Load::default());
         let first = (now_ms, Duration::ZERO);
@@ -58,7 +58,7 @@ impl StallMeter {
 
     /// Returns whether it has found a stall.
     #[inline]
-    pub fn on_pass(&mut self, loads: &CoreLoads, now_ms: Millis) -> bool {
+    pub(crate) fn on_pass(&mut self, loads: &CoreLoads, now_ms: Millis) -> bool {
         let is_due = now_ms >= self.window.last.0 + TICK_MS;
         let Some(clock) = self.clock.filter(|_| is_due) else { return false };
         let stalled_ms = self.window.stalled_ms;
@@ -72,7 +72,7 @@ impl StallMeter {
     }
 
     /// The core has chosen to sleep for up to this much longer than a tick.
-    pub fn excuse(&mut self, ms: Millis) {
+    pub(crate) fn excuse(&mut self, ms: Millis) {
         self.window.excused_ms = ms;
     }
 }

@@ -13,16 +13,16 @@ const SETTINGS: &str = include_str!("../../../tuning/settings.conf");
 
 /// A setting that differs from the recommendation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finding {
-    pub name: &'static str,
-    pub path: PathBuf,
+pub(crate) struct Finding {
+    pub(crate) name: &'static str,
+    pub(crate) path: PathBuf,
     /// The current content of the setting's file.
-    pub value: String,
-    pub want: &'static str,
-    pub is_required: bool,
-    pub why: &'static str,
+    pub(crate) value: String,
+    pub(crate) want: &'static str,
+    pub(crate) is_required: bool,
+    pub(crate) why: &'static str,
     /// How to set it.
-    pub fix: String,
+    pub(crate) fix: String,
 }
 
 impl std::fmt::Display for Finding {
@@ -50,7 +50,7 @@ static ALL: LazyLock<Vec<Setting>> = LazyLock::new(|| parse(SETTINGS));
 
 /// Returns the settings that differ from the recommendation. Settings that this kernel lacks are
 /// skipped.
-pub fn findings() -> Vec<Finding> {
+pub(crate) fn findings() -> Vec<Finding> {
     find_in(Path::new("/"), &ALL)
 }
 

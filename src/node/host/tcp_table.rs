@@ -7,7 +7,7 @@ use std::io::{self, Read};
 const FULL_READ_BYTES_MIN: usize = 4096 - 256;
 
 /// The tables for IPv4 and IPv6. One is missing without `/proc` or without IPv6.
-pub fn tables() -> [io::Result<String>; 2] {
+pub(crate) fn tables() -> [io::Result<String>; 2] {
     ["/proc/net/tcp", "/proc/net/tcp6"].map(|path| read_table(File::open(path)?))
 }
 

@@ -7,7 +7,7 @@ use glommio::CpuLocation;
 
 /// The allowed CPUs with their physical cores, packages and NUMA nodes, and the CPU quota.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Topology {
+pub(crate) struct Topology {
     /// Sorted by NUMA node, package and CPU number. No core is empty.
     cores: Vec<PhysicalCore>,
     quota: Option<usize>,
@@ -25,7 +25,7 @@ impl Topology {
     /// `allowed` is the affinity mask in ascending order, and `quota` the number of whole CPUs that
     /// the cgroup's quota covers. Unless `online` describes every allowed CPU, each counts as a
     /// physical core of the same NUMA node.
-    pub fn new(online: &[CpuLocation], allowed: &[usize], quota: Option<usize>) -> Self {
+    pub(crate) fn new(online: &[CpuLocation], allowed: &[usize], quota: Option<usize>) -> Self {
         let known = allowed.iter().map(|cpu| online.iter().find(|it| it.cpu == *cpu).cloned());
         let alone =
             |&cpu| CpuLocation { cpu, core: cpu, package: 0, numa_node: 0, cache_domain: 0 };
@@ -47,7 +47,7 @@ impl Topology {
     }
 
     /// The allowed CPUs, in ascending order.
-    pub fn cpus(&self) -> Vec<usize> {
+    pub(crate) fn cpus(&self) -> Vec<usize> {
         let mut cpus: Vec<usize> = self.cores.iter().flat_map(|it| &it.cpus).copied().collect();
         cpus.sort_by(Ord::cmp);
         cpus
@@ -55,19 +55,19 @@ impl Topology {
 
     /// The quota, if it covers fewer CPUs than are allowed. The process then shares those CPUs with
     /// others, which would all choose the same ones to pin their threads to.
-    pub fn quota(&self) -> Option<usize> {
+    pub(crate) fn quota(&self) -> Option<usize> {
         self.quota
     }
 
     /// The number of CPUs in the NUMA node with which `by_preference(&[])` starts.
-    pub fn local_cpu_count(&self) -> usize {
+    pub(crate) fn local_cpu_count(&self) -> usize {
         self.home(&[]).iter().map(|core| core.cpus.len()).sum()
     }
 
     /// All CPUs, best first: one NUMA node after the other, and within each, one CPU of every
     /// physical core before any SMT sibling. The CPUs in `taken` already have roles, so their NUMA
     /// node comes first, and their siblings count as siblings whatever their numbers.
-    pub fn by_preference(&self, taken: &[usize]) -> Vec<usize> {
+    pub(crate) fn by_preference(&self, taken: &[usize]) -> Vec<usize> {
         let Some(home) = self.home(taken).first() else { return Vec::new() };
         let mut ranked = Vec::new();
         for cores in self.numa_nodes() {
@@ -90,7 +90,7 @@ impl Topology {
 
     /// Divides the physical cores into `parts` equal shares of at least `cpus_min` CPUs, each
     /// within one NUMA node if possible. `None` if there are too few. The shares have no quota.
-    pub fn divide(&self, parts: usize, cpus_min: usize) -> Option<Vec<Self>> {
+    pub(crate) fn divide(&self, parts: usize, cpus_min: usize) -> Option<Vec<Self>> {
         let largest_within = |groups: Vec<&[PhysicalCore]>| {
             (1..=self.cores.len() / parts).rev().find_map(|size| {
                 let shares: Vec<Self> = (groups.iter().flat_map(|it| it.chunks_exact(size)))
@@ -119,15 +119,15 @@ impl Topology {
 
 /// Invented machines, for the tests of placement.
 #[cfg(test)]
-pub mod machines {
+pub(crate) mod machines {
     use super::{CpuLocation, Topology};
 
     /// `count` CPUs, all allowed. `locate` gives the core, package and NUMA node of each.
-    pub fn machine(count: usize, locate: impl Fn(usize) -> [usize; 3]) -> Topology {
+    pub(crate) fn machine(count: usize, locate: impl Fn(usize) -> [usize; 3]) -> Topology {
         part_of(count, locate, &Vec::from_iter(0..count))
     }
 
-    pub fn part_of(
+    pub(crate) fn part_of(
         count: usize,
         locate: impl Fn(usize) -> [usize; 3],
         allowed: &[usize],
@@ -139,17 +139,17 @@ pub mod machines {
         Topology::new(&Vec::from_iter((0..count).map(location)), allowed, None)
     }
 
-    pub fn flat(count: usize, quota: Option<usize>) -> Topology {
+    pub(crate) fn flat(count: usize, quota: Option<usize>) -> Topology {
         Topology::new(&[], &Vec::from_iter(0..count), quota)
     }
 
     /// CPUs 0 and 1 are siblings.
-    pub fn adjacent(cpu: usize) -> [usize; 3] {
+    pub(crate) fn adjacent(cpu: usize) -> [usize; 3] {
         [cpu / 2, 0, 0]
     }
 
     /// 16 CPUs: 0-3 and their siblings 8-11 are on the first socket.
-    pub fn two_sockets(cpu: usize) -> [usize; 3] {
+    pub(crate) fn two_sockets(cpu: usize) -> [usize; 3] {
         [cpu % 4, cpu / 4 % 2, cpu / 4 % 2]
     }
 }

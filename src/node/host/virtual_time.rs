@@ -24,10 +24,10 @@ pub(crate) struct Timeline {
 }
 
 pub(crate) struct Pause {
-    pub thread: usize,
+    pub(crate) thread: usize,
     /// How many readings of a clock still pass without it.
-    pub readings: u64,
-    pub length: Duration,
+    pub(crate) readings: u64,
+    pub(crate) length: Duration,
 }
 
 struct Actor {
@@ -57,13 +57,13 @@ fn furthest_behind(reached: &[Duration]) -> usize {
 }
 
 impl Timeline {
-    pub fn new(threads: usize) -> Arc<Self> {
+    pub(crate) fn new(threads: usize) -> Arc<Self> {
         let turns = (0..threads).map(|_| Condvar::new()).collect();
         let reached = Mutex::new(vec![Duration::ZERO; threads]);
         Arc::new(Self { reached, turns, pause: Mutex::default() })
     }
 
-    pub fn schedule(&self, pause: Pause) {
+    pub(crate) fn schedule(&self, pause: Pause) {
         assert!(self.pause.lock().unwrap().replace(pause).is_none(), "the last pause never began");
     }
 
@@ -79,7 +79,12 @@ impl Timeline {
     }
 
     /// Puts the calling thread on the timeline, and waits for its first turn.
-    pub fn join(self: &Arc<Self>, number: usize, seed: u64, mean_step: Duration) -> Membership {
+    pub(crate) fn join(
+        self: &Arc<Self>,
+        number: usize,
+        seed: u64,
+        mean_step: Duration,
+    ) -> Membership {
         let (timeline, random) = (Arc::clone(self), Random::new(seed << 8 | number as u64));
         let (now, cpu) = Default::default();
         ACTOR.set(Some(Actor { timeline, number, random, mean_step, now, cpu }));
@@ -88,7 +93,7 @@ impl Timeline {
     }
 
     /// Whether any thread has finished or panicked.
-    pub fn has_ended(&self) -> bool {
+    pub(crate) fn has_ended(&self) -> bool {
         self.reached.lock().unwrap().contains(&ENDED)
     }
 

@@ -13,9 +13,9 @@ use super::rule::timers::{SETTLE_MS, SLOW_MS};
 use crate::numbers::Millis;
 
 #[derive(Debug, Default)]
-pub struct DataCap {
+pub(crate) struct DataCap {
     /// The memory that defragmentation is about to free, if it has been surveyed in this shortage.
-    pub reclaiming_bytes: Option<u64>,
+    pub(crate) reclaiming_bytes: Option<u64>,
     bytes: Option<u64>,
     /// While memory is short: when the cap was last cut, and the resident memory at that time.
     last_cut: Option<(Millis, u64)>,
@@ -23,18 +23,18 @@ pub struct DataCap {
 }
 
 impl DataCap {
-    pub fn bytes(&self) -> Option<u64> {
+    pub(crate) fn bytes(&self) -> Option<u64> {
         self.bytes
     }
 
     /// Whether the cache has shrunk to the cap, and memory is exhausted all the same.
-    pub fn has_failed(&self, pressure: &Pressure, data: u64) -> bool {
+    pub(crate) fn has_failed(&self, pressure: &Pressure, data: u64) -> bool {
         pressure.is_exhausted() && self.bytes.is_some_and(|cap| data <= cap + pressure.pools.step())
     }
 
     /// `data` is the size of the cache, and `planned` its bound without any cap, or 0 if the data
     /// is not a cache.
-    pub fn adjust(&mut self, pressure: &Pressure, data: u64, planned: u64, now_ms: Millis) {
+    pub(crate) fn adjust(&mut self, pressure: &Pressure, data: u64, planned: u64, now_ms: Millis) {
         if planned == 0 {
             return *self = Self::default();
         }

@@ -71,15 +71,15 @@ struct Kept {
 
 #[derive(Clone, Copy)]
 pub(crate) struct Listing {
-    pub facts: FlushFacts,
+    pub(crate) facts: FlushFacts,
     /// The tables of its log entry, including those that have been freed.
-    pub tables: usize,
+    pub(crate) tables: usize,
     /// Whether that entry has flushed all databases.
     is_flushall: bool,
 }
 
 impl Listing {
-    pub fn kind(&self) -> FlushKind {
+    pub(crate) fn kind(&self) -> FlushKind {
         match (self.facts.is_restoring, self.is_flushall) {
             (true, _) => FlushKind::Restoring,
             (false, true) => FlushKind::All,
@@ -102,7 +102,7 @@ impl FlushedData {
     }
 
     /// The keyspace's [sink](Keyspace::set_flush_sink).
-    pub fn add(
+    pub(crate) fn add(
         &self,
         (keyspace, ledger): (&Keyspace, &Ledger),
         database: u8,
@@ -135,7 +135,13 @@ impl FlushedData {
 
     /// Applies the limits on time and growth. Only the apply role may call it.
     #[inline]
-    pub fn tick(&self, keyspace: &Keyspace, ledger: &Ledger, is_enabled: bool, now_ms: Millis) {
+    pub(crate) fn tick(
+        &self,
+        keyspace: &Keyspace,
+        ledger: &Ledger,
+        is_enabled: bool,
+        now_ms: Millis,
+    ) {
         if self.is_active.load(Relaxed) {
             self.enforce(keyspace, ledger, is_enabled, now_ms);
             self.make_room(ledger, 0);
@@ -167,7 +173,7 @@ impl FlushedData {
     /// Frees as much as the process needs to allocate `bytes` safely. It never blocks, so the
     /// allocator's hook can call it.
     #[inline]
-    pub fn make_room(&self, ledger: &Ledger, bytes: u64) {
+    pub(crate) fn make_room(&self, ledger: &Ledger, bytes: u64) {
         if self.is_active.load(Relaxed) {
             self.free_for(ledger, bytes);
         }
@@ -193,7 +199,7 @@ impl FlushedData {
 
     /// Frees a part of the tables that are no longer kept. Returns whether there were any.
     #[inline]
-    pub fn free_some(&self) -> bool {
+    pub(crate) fn free_some(&self) -> bool {
         self.is_active.load(Relaxed) && {
             let store = &mut *self.lock();
             let has_freed = store.free_some();
@@ -204,23 +210,23 @@ impl FlushedData {
         }
     }
 
-    pub fn release_all(&self) {
+    pub(crate) fn release_all(&self) {
         let store = &mut *self.lock();
         while store.release_least_valuable() {}
         self.publish(store);
     }
 
     /// Newest first.
-    pub fn list(&self) -> Vec<Listing> {
+    pub(crate) fn list(&self) -> Vec<Listing> {
         self.lock().kept.iter().rev().map(|it| it.listing).collect()
     }
 
-    pub fn is_flushed_after(&self, database: u8, index: u64) -> bool {
+    pub(crate) fn is_flushed_after(&self, database: u8, index: u64) -> bool {
         self.lock().last_indexes.get(&database).is_some_and(|last| *last > index)
     }
 
     /// The tables that the entry at `index` has flushed, if any are left.
-    pub fn open(&self, index: u64) -> Option<SavedFlush> {
+    pub(crate) fn open(&self, index: u64) -> Option<SavedFlush> {
         let store = &mut *self.lock();
         let first = store.of_entry(index).next()?;
         let (slots, is_flushall) = (first.slots.clone(), first.listing.is_flushall);

@@ -29,7 +29,7 @@ static UNFILLED: AtomicU64 = AtomicU64::new(0);
 pub(crate) struct Unfilled(u64);
 
 impl Unfilled {
-    pub fn set(&mut self, bytes: usize) {
+    pub(crate) fn set(&mut self, bytes: usize) {
         let before = std::mem::replace(&mut self.0, bytes as u64);
         UNFILLED.fetch_add(self.0.wrapping_sub(before), Relaxed);
     }
@@ -49,11 +49,11 @@ static SPARE: AtomicU64 = AtomicU64::new(0);
 pub(crate) struct Spare(u64);
 
 impl Spare {
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.0
     }
 
-    pub fn set(&mut self, bytes: usize) {
+    pub(crate) fn set(&mut self, bytes: usize) {
         let before = std::mem::replace(&mut self.0, bytes as u64);
         SPARE.fetch_add(self.0.wrapping_sub(before), Relaxed);
     }

@@ -35,13 +35,13 @@ pub(crate) struct Ledger {
 }
 
 impl Ledger {
-    pub fn new(limit: u64) -> Arc<Self> {
+    pub(crate) fn new(limit: u64) -> Arc<Self> {
         Self::with_gauges(limit, gauge::in_use, gauge::needed_bytes)
     }
 
     /// `in_use` returns the memory that the process uses.
     #[cfg(test)]
-    pub fn with_gauge(limit: u64, in_use: fn() -> u64) -> Arc<Self> {
+    pub(crate) fn with_gauge(limit: u64, in_use: fn() -> u64) -> Arc<Self> {
         Self::with_gauges(limit, in_use, in_use)
     }
 
@@ -60,82 +60,82 @@ impl Ledger {
         })
     }
 
-    pub fn limits(&self) -> Limits {
+    pub(crate) fn limits(&self) -> Limits {
         *self.limits.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn set_limits(&self, limits: Limits) {
+    pub(crate) fn set_limits(&self, limits: Limits) {
         *self.limits.lock().unwrap_or_else(PoisonError::into_inner) = limits;
         self.usable.store(limits.usable, Relaxed);
     }
 
-    pub fn set_wanted(&self, bytes: u64) {
+    pub(crate) fn set_wanted(&self, bytes: u64) {
         self.wanted.store(bytes, Relaxed);
     }
 
-    pub fn wanted(&self) -> usize {
+    pub(crate) fn wanted(&self) -> usize {
         self.wanted.load(Relaxed) as usize
     }
 
-    pub fn set_unused_maxmemory(&self, bytes: usize) {
+    pub(crate) fn set_unused_maxmemory(&self, bytes: usize) {
         self.unused_maxmemory.store(bytes, Relaxed);
     }
 
     /// The bound on what the node keeps without having been asked to.
-    pub fn unused_maxmemory(&self) -> usize {
+    pub(crate) fn unused_maxmemory(&self) -> usize {
         self.unused_maxmemory.load(Relaxed)
     }
 
-    pub fn set_dispensable(&self, bytes: u64) {
+    pub(crate) fn set_dispensable(&self, bytes: u64) {
         self.dispensable.store(bytes, Relaxed);
     }
 
-    pub fn dispensable(&self) -> u64 {
+    pub(crate) fn dispensable(&self) -> u64 {
         self.dispensable.load(Relaxed)
     }
 
     /// Whether the process could take `bytes` more, and still be far from any threshold.
-    pub fn is_plentiful(&self, bytes: u64) -> bool {
+    pub(crate) fn is_plentiful(&self, bytes: u64) -> bool {
         let fits = || (self.in_use)().saturating_add(bytes) <= self.pools().lend_below() / 4 * 3;
         fits() || gauge::purge() && fits()
     }
 
-    pub fn set_dense(&self, is_dense: bool) {
+    pub(crate) fn set_dense(&self, is_dense: bool) {
         self.is_dense.store(is_dense, Relaxed);
     }
 
     #[inline]
-    pub fn pools(&self) -> Pools {
+    pub(crate) fn pools(&self) -> Pools {
         Pools::of(self.usable.load(Relaxed)).dense(self.is_dense.load(Relaxed))
     }
 
     /// The memory that the process uses.
-    pub fn in_use(&self) -> u64 {
+    pub(crate) fn in_use(&self) -> u64 {
         (self.in_use)()
     }
 
     /// The stage that the process would be in with `bytes` more.
     #[inline]
-    pub fn stage_with(&self, bytes: u64) -> Stage {
+    pub(crate) fn stage_with(&self, bytes: u64) -> Stage {
         Stage::of(self.pools(), (self.in_use)() + bytes, 0)
     }
 
     /// An empty charge to `pool`.
-    pub fn charge(self: &Arc<Self>, pool: Pool) -> Charge {
+    pub(crate) fn charge(self: &Arc<Self>, pool: Pool) -> Charge {
         Charge { ledger: Arc::clone(self), pool, bytes: 0 }
     }
 
-    pub fn used(&self, pool: Pool) -> usize {
+    pub(crate) fn used(&self, pool: Pool) -> usize {
         self.used[pool as usize].load(Relaxed)
     }
 
     /// The bytes that the node can get back without losing data.
-    pub fn transient(&self) -> u64 {
+    pub(crate) fn transient(&self) -> u64 {
         TRANSIENT_POOLS.into_iter().map(|pool| self.used(pool) as u64).sum()
     }
 
     /// The allocator's live bytes that no pool accounts for.
-    pub fn unaccounted(&self) -> u64 {
+    pub(crate) fn unaccounted(&self) -> u64 {
         (self.live)().saturating_sub(self.charged())
     }
 
@@ -144,14 +144,14 @@ impl Ledger {
     }
 
     /// The bytes that `pool` may still allocate.
-    pub fn room(&self, pool: Pool) -> usize {
+    pub(crate) fn room(&self, pool: Pool) -> usize {
         self.allowance(pool, self.pools().lend_below()).saturating_sub(self.used(pool))
     }
 
     /// The input of the [rule](super::rule), with `promised` bytes for clients that are not
     /// allocated yet, and `uncharged` ones that are.
     #[inline]
-    pub fn usage(&self, promised: usize, uncharged: usize) -> Usage {
+    pub(crate) fn usage(&self, promised: usize, uncharged: usize) -> Usage {
         let spare = self.dispensable() as usize;
         let used = ((self.in_use)() as usize + self.wanted() + promised).saturating_sub(spare);
         let clients = self.used(Pool::Clients) + promised + uncharged;
@@ -159,18 +159,18 @@ impl Ledger {
     }
 
     /// What `pool` holds beyond its size.
-    pub fn borrowed(&self, pool: Pool) -> u64 {
+    pub(crate) fn borrowed(&self, pool: Pool) -> u64 {
         (self.used(pool) as u64).saturating_sub(self.pools().size(pool))
     }
 
     /// Whether `pool` may allocate `bytes`, if necessary after returning freed memory to the
     /// system.
-    pub fn admits(&self, pool: Pool, bytes: usize) -> bool {
+    pub(crate) fn admits(&self, pool: Pool, bytes: usize) -> bool {
         bytes <= self.room(pool) || (gauge::purge() && bytes <= self.room(pool))
     }
 
     /// The bytes that `pool` must free now.
-    pub fn excess(&self, pool: Pool) -> usize {
+    pub(crate) fn excess(&self, pool: Pool) -> usize {
         let excess =
             || self.used(pool).saturating_sub(self.allowance(pool, self.pools().reclaim_above()));
         match excess() {
@@ -180,19 +180,19 @@ impl Ledger {
     }
 
     /// What the process can take for a short time, before [`Self::must_shed`] comes near.
-    pub fn headroom(&self) -> usize {
+    pub(crate) fn headroom(&self) -> usize {
         let pools = self.pools();
         pools.shed_above().saturating_sub((self.in_use)() + 2 * pools.step()) as usize
     }
 
     /// Whether background work may take `bytes` of working memory for a moment.
-    pub fn can_spare(&self, bytes: usize) -> bool {
+    pub(crate) fn can_spare(&self, bytes: usize) -> bool {
         self.room(Pool::Scratch) >= bytes || self.headroom() >= 2 * bytes
     }
 
     /// Whether `pool` must free its excess even at the cost of work in progress, because memory is
     /// about to be exhausted.
-    pub fn must_shed(&self, pool: Pool) -> bool {
+    pub(crate) fn must_shed(&self, pool: Pool) -> bool {
         let imminent = self.wanted.load(Relaxed) + self.pools().step();
         self.excess(pool) > 0 && self.stage_with(imminent) >= Stage::Exhausted
     }
@@ -229,12 +229,12 @@ pub(crate) struct Charge {
 }
 
 impl Charge {
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
     #[inline]
-    pub fn set(&mut self, bytes: usize) {
+    pub(crate) fn set(&mut self, bytes: usize) {
         if bytes != self.bytes {
             self.ledger.used[self.pool as usize].fetch_add(bytes.wrapping_sub(self.bytes), Relaxed);
             self.bytes = bytes;

@@ -8,14 +8,14 @@ use crate::node::host::cgroup;
 
 /// Where the limit comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Source {
+pub(crate) enum Source {
     Setting,
     ControlGroup,
     Machine,
 }
 
 impl Source {
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Setting => "memory-limit",
             Self::ControlGroup => "cgroup",
@@ -25,9 +25,9 @@ impl Source {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MemoryLimit {
-    pub bytes: u64,
-    pub source: Source,
+pub(crate) struct MemoryLimit {
+    pub(crate) bytes: u64,
+    pub(crate) source: Source,
 }
 
 /// The files that hold a cgroup's limit. Above `memory.high` the kernel throttles so heavily that
@@ -35,7 +35,7 @@ pub struct MemoryLimit {
 const FILES: [&str; 3] = ["memory.max", "memory.high", "memory.limit_in_bytes"];
 
 /// The lowest of the cgroup limits and the machine's memory. `root` is `/` except in tests.
-pub fn find(root: &Path) -> MemoryLimit {
+pub(crate) fn find(root: &Path) -> MemoryLimit {
     let machine = memory_of_machine(root);
     let groups = cgroup::directories(root, "memory");
     match groups.iter().filter_map(|it| of_group(it)).min().filter(|limit| *limit < machine) {

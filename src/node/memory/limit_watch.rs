@@ -24,15 +24,15 @@ const USABLE_BYTES_MIN: u64 = 64 << 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Limits {
     /// That of the setting, a cgroup or the machine.
-    pub hard: MemoryLimit,
+    pub(crate) hard: MemoryLimit,
     /// What other processes and the kernel leave of it now.
-    pub usable: u64,
+    pub(crate) usable: u64,
     /// What the cluster may count on.
-    pub planned: u64,
+    pub(crate) planned: u64,
 }
 
 impl Limits {
-    pub fn of(hard: MemoryLimit) -> Self {
+    pub(crate) fn of(hard: MemoryLimit) -> Self {
         Self { hard, usable: hard.bytes, planned: hard.bytes }
     }
 }

@@ -34,9 +34,9 @@ use std::path::Path;
 
 pub(super) use data_cap::DataCap;
 pub(crate) use ledger::{Charge, Ledger, TRANSIENT_POOLS};
-pub use limit::{MemoryLimit, Source};
+pub(crate) use limit::{MemoryLimit, Source};
 pub(crate) use limit_watch::Limits;
-pub use pressure::Pressure;
+pub(crate) use pressure::Pressure;
 pub use process::{ALLOCATOR, Allocator};
 pub(super) use process::{REPLY_BOUND, with_bounded_reply};
 pub(super) use process::{free_on_demand, unchecked_reply_bytes};
@@ -53,8 +53,8 @@ use crate::node::host::placement::Layout;
 
 /// The memory limit of a node, and the number of roles that share it.
 #[derive(Clone, Copy, Debug)]
-pub struct Memory {
-    pub limit: MemoryLimit,
+pub(crate) struct Memory {
+    pub(crate) limit: MemoryLimit,
     cores: u64,
     nets: u64,
 }
@@ -69,23 +69,23 @@ impl Default for Memory {
 
 /// The worst-case memory use that the settings allow, by purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Reach {
+pub(crate) struct Reach {
     /// Keys and values, up to `maxmemory`, or up to the limit without it.
-    pub data: u64,
+    pub(crate) data: u64,
     /// The log, while a member is being sent a snapshot.
-    pub log: u64,
+    pub(crate) log: u64,
     /// Writes that are accepted and not acknowledged yet.
-    pub writes: u64,
+    pub(crate) writes: u64,
     /// A snapshot in transit, and the old values that copy-on-write keeps for it.
-    pub snapshot: u64,
+    pub(crate) snapshot: u64,
     /// One client at its limits.
-    pub client: u64,
+    pub(crate) client: u64,
     /// The binary, and the receive buffers of the cores.
-    pub program: u64,
+    pub(crate) program: u64,
 }
 
 impl Reach {
-    pub fn sum(&self) -> u64 {
+    pub(crate) fn sum(&self) -> u64 {
         let Self { data, log, writes, snapshot, client, program } = *self;
         [data, log, writes, snapshot, client, program].into_iter().fold(0, u64::saturating_add)
     }
@@ -93,7 +93,7 @@ impl Reach {
 
 /// The memory limit is too low for the node to start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum MemoryError {
+pub(crate) enum MemoryError {
     #[error(
         "{} MB of memory ({}) is not enough: this node needs {} MB without data (cores: {cores}); \
          raise the limit, or lower --cores", .limit.bytes >> 20, .limit.source.name(), .needed >> 20
@@ -103,7 +103,7 @@ pub enum MemoryError {
 
 impl Memory {
     /// Finds the limit from `memory-limit`, or else from the cgroups and the machine.
-    pub fn find(settings: &Settings, layout: &Layout) -> Self {
+    pub(crate) fn find(settings: &Settings, layout: &Layout) -> Self {
         let limit = match settings.memory_limit() {
             Some(bytes) => MemoryLimit { bytes, source: Source::Setting },
             None => limit::find(Path::new("/")),
@@ -113,7 +113,7 @@ impl Memory {
 
     /// The memory that the node may use with these settings. `bytes_of` returns the value of a
     /// setting.
-    pub fn reach(&self, bytes_of: impl Fn(&str) -> u64) -> Reach {
+    pub(crate) fn reach(&self, bytes_of: impl Fn(&str) -> u64) -> Reach {
         let maxmemory = bytes_of("maxmemory");
         let others = Reach {
             data: 0,
@@ -131,12 +131,12 @@ impl Memory {
     }
 
     /// The limit of accepted writes that are not acknowledged yet, in bytes.
-    pub fn writes(&self, settings: &Tunables) -> u64 {
+    pub(crate) fn writes(&self, settings: &Tunables) -> u64 {
         (settings.uncommitted_bytes_max as u64).saturating_mul(self.nets)
     }
 
     /// The most data that a node could hold if it used memory for nothing else.
-    pub fn room_for_data(&self) -> u64 {
+    pub(crate) fn room_for_data(&self) -> u64 {
         self.limit.bytes.saturating_sub(self.program())
     }
 
@@ -146,7 +146,7 @@ impl Memory {
 
     /// Fails if even an empty node does not fit. Returns a warning if the settings exceed the
     /// pools.
-    pub fn check(&self, reach: &Reach) -> Result<Option<String>, MemoryError> {
+    pub(crate) fn check(&self, reach: &Reach) -> Result<Option<String>, MemoryError> {
         let Self { limit, cores, .. } = *self;
         let needed = self.program() + self.program() / 4;
         if limit.bytes < needed {

@@ -9,7 +9,7 @@ use crate::numbers::Millis;
 use crate::sys::lua::arena;
 
 #[derive(Debug)]
-pub struct Pressure {
+pub(crate) struct Pressure {
     outstanding: u64,
     pub(crate) pools: Pools,
     /// Bytes in use that do not make memory short.
@@ -27,7 +27,7 @@ pub struct Pressure {
 impl Pressure {
     /// `limit` is the memory limit of the process. `outstanding` is the most bytes of writes that
     /// it may already have accepted when it starts refusing.
-    pub fn new(limit: u64, outstanding: u64) -> Self {
+    pub(crate) fn new(limit: u64, outstanding: u64) -> Self {
         Self {
             outstanding,
             pools: Pools::of(limit),
@@ -79,7 +79,7 @@ impl Pressure {
     }
 
     /// Measures if that is due; returns whether memory is short, but only when that changes.
-    pub fn look(&mut self, now_ms: Millis) -> Option<bool> {
+    pub(crate) fn look(&mut self, now_ms: Millis) -> Option<bool> {
         if now_ms < self.next_look_ms && !self.has_risen() {
             return None;
         }
@@ -113,16 +113,16 @@ impl Pressure {
     }
 
     /// Bytes that were left below the limit at the last measurement.
-    pub fn headroom(&self) -> usize {
+    pub(crate) fn headroom(&self) -> usize {
         usize::try_from(self.pools.limit().saturating_sub(self.last_taken)).unwrap_or(usize::MAX)
     }
 
-    pub fn is_short(&self) -> bool {
+    pub(crate) fn is_short(&self) -> bool {
         self.stage >= Stage::Short
     }
 
     /// Resident bytes, excluding file-backed pages, which the kernel can reclaim by itself.
-    pub fn taken(&self) -> Option<u64> {
+    pub(crate) fn taken(&self) -> Option<u64> {
         Some(gauge::measure())
     }
 }

@@ -15,7 +15,7 @@ use crate::sys::allocator::LargeBlock;
 
 pub const ALLOCATOR: Allocator = Allocator { on_large: purge_if_tight };
 
-pub const REPLY_BOUND: ReplyBound = ReplyBound::FreeMemory(can_allocate);
+pub(crate) const REPLY_BOUND: ReplyBound = ReplyBound::FreeMemory(can_allocate);
 
 /// The share of the limit, as a divisor, from which a block is worth a purge. A purge then costs
 /// about as much as filling the block.
@@ -90,7 +90,7 @@ pub(crate) fn unchecked_reply_bytes() -> usize {
 
 /// Runs a command that the node answers itself, and replaces its reply by an error if that does not
 /// fit into memory. The reply will be copied to the end of a buffer of `queued_bytes`.
-pub fn with_bounded_reply<T>(
+pub(crate) fn with_bounded_reply<T>(
     reply: &mut Reply,
     queued_bytes: usize,
     run: impl FnOnce(&mut Reply) -> T,

@@ -8,15 +8,15 @@ use crate::sys::page_bytes;
 
 /// An open `/proc/<pid>/statm`, which is cheap to read repeatedly.
 #[derive(Debug)]
-pub struct ResidentMemory(Option<File>);
+pub(crate) struct ResidentMemory(Option<File>);
 
 impl ResidentMemory {
-    pub fn of_this_process() -> Self {
+    pub(crate) fn of_this_process() -> Self {
         Self(File::open("/proc/self/statm").ok())
     }
 
     /// `None` if `/proc` is not mounted.
-    pub fn bytes(&self) -> Option<u64> {
+    pub(crate) fn bytes(&self) -> Option<u64> {
         let mut buffer = [0; 128];
         let len = self.0.as_ref()?.read_at(&mut buffer, 0).ok()?;
         parse(std::str::from_utf8(&buffer[..len]).ok()?, page_bytes() as u64)

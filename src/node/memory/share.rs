@@ -18,17 +18,17 @@ pub(crate) fn even_share(machine: u64, nodes: usize) -> u64 {
 /// What a node holds, and what its operator has allowed it to.
 #[derive(Clone, Copy)]
 pub(crate) struct Demand {
-    pub data: u64,
-    pub metadata: u64,
+    pub(crate) data: u64,
+    pub(crate) metadata: u64,
     /// 0 if unset.
-    pub maxmemory: u64,
+    pub(crate) maxmemory: u64,
 }
 
 impl Demand {
     /// The limit to plan for, after `previous`. It falls towards an even share only as far as the
     /// data fits, so neither an upgrade nor a new neighbour evicts keys or makes writes fail. It
     /// does not rise with the data, or it would limit nothing.
-    pub fn limit(self, machine: u64, nodes: usize, previous: u64) -> u64 {
+    pub(crate) fn limit(self, machine: u64, nodes: usize, previous: u64) -> u64 {
         let fitting = |bytes: u64| {
             let mut limits = (0..STEPS).map(|step| machine / STEPS * step);
             limits.find(|limit| Pools::of(*limit).cache() >= bytes).unwrap_or(machine)

@@ -92,7 +92,12 @@ impl Default for ReceiveBuffer {
 
 impl ReceiveBuffer {
     /// Sizes both buffers of a new client among this many.
-    pub fn open(socket: &Socket, pools: Pools, clients: usize, total: &Arc<AtomicUsize>) -> Self {
+    pub(crate) fn open(
+        socket: &Socket,
+        pools: Pools,
+        clients: usize,
+        total: &Arc<AtomicUsize>,
+    ) -> Self {
         let budget = pools.limit() as usize / GROWTH_SHARE;
         // Output waits in the node, where it is counted.
         let unsent = (budget / clients.max(256)).max(BYTES_MIN / 2);
@@ -110,12 +115,18 @@ impl ReceiveBuffer {
     }
 
     #[inline]
-    pub fn is_due(&self, received_bytes: u64) -> bool {
+    pub(crate) fn is_due(&self, received_bytes: u64) -> bool {
         received_bytes >= self.due_at
     }
 
     /// Grows the buffer if it has been filled and read in about a round trip of a long link.
-    pub fn grow(&mut self, socket: &Socket, pools: Pools, now: (u64, Millis), is_bulk: bool) {
+    pub(crate) fn grow(
+        &mut self,
+        socket: &Socket,
+        pools: Pools,
+        now: (u64, Millis),
+        is_bulk: bool,
+    ) {
         let (received_bytes, now_ms) = now;
         let is_quick = self.due_at > 0 && now_ms <= self.checked_ms + ROUND_TRIP_MS;
         let budget = pools.limit() as usize / GROWTH_SHARE / 4 * if is_bulk { 4 } else { 3 };
@@ -133,7 +144,7 @@ impl ReceiveBuffer {
     }
 
     /// Returns its growth if it is empty, and has not been filled lately.
-    pub fn shrink_if_quiet(&mut self, socket: &Socket, now_ms: Millis) {
+    pub(crate) fn shrink_if_quiet(&mut self, socket: &Socket, now_ms: Millis) {
         if self.bytes > self.opened_bytes
             && now_ms >= self.checked_ms + SLOW_MS
             && !has_input(socket)
@@ -144,7 +155,7 @@ impl ReceiveBuffer {
     }
 
     /// Leaves the size to the kernel, for a link that carries the requests of many clients.
-    pub fn exempt(&mut self, socket: &Socket) {
+    pub(crate) fn exempt(&mut self, socket: &Socket) {
         self.resize(socket, self.bytes.max(SETTABLE_BYTES * GROWTH_FACTOR));
         *self = Self::default();
     }

@@ -20,7 +20,7 @@ pub(crate) enum Stage {
 impl Stage {
     /// `in_flight` is the most bytes of writes that the node may already have accepted.
     #[inline]
-    pub fn of(pools: Pools, in_use: u64, in_flight: u64) -> Self {
+    pub(crate) fn of(pools: Pools, in_use: u64, in_flight: u64) -> Self {
         match in_use {
             bytes if bytes <= pools.lend_below() => Self::Ample,
             bytes if bytes <= pools.short_above(in_flight) => Self::Tight,

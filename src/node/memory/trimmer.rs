@@ -33,21 +33,21 @@ const EMPTY_BYTES: usize = 1 << 20;
 
 /// The sizes of a node at one moment, in bytes.
 #[derive(Clone, Copy, Debug)]
-pub struct Sizes {
-    pub resident: usize,
-    pub data: usize,
+pub(crate) struct Sizes {
+    pub(crate) resident: usize,
+    pub(crate) data: usize,
     /// `maxmemory`, or the bound that a cache without one derives from the memory limits.
-    pub maxmemory: Option<usize>,
+    pub(crate) maxmemory: Option<usize>,
 }
 
 #[derive(Debug, Default)]
-pub struct Trimmer {
+pub(crate) struct Trimmer {
     next_purge_ms: Millis,
     resident_peak: usize,
 }
 
 impl Trimmer {
-    pub fn should_purge(&mut self, sizes: Sizes, now_ms: Millis) -> bool {
+    pub(crate) fn should_purge(&mut self, sizes: Sizes, now_ms: Millis) -> bool {
         let is_large = sizes.maxmemory.is_some_and(|bytes| sizes.resident > with_margin(bytes));
         let is_due = is_large && now_ms >= self.next_purge_ms;
         if is_due {
@@ -56,7 +56,12 @@ impl Trimmer {
         is_due
     }
 
-    pub fn allows_huge_pages(&mut self, sizes: Sizes, limit: usize, page_bytes: usize) -> bool {
+    pub(crate) fn allows_huge_pages(
+        &mut self,
+        sizes: Sizes,
+        limit: usize,
+        page_bytes: usize,
+    ) -> bool {
         let earlier_peak = if sizes.data < EMPTY_BYTES { 0 } else { self.resident_peak };
         self.resident_peak = earlier_peak.max(sizes.resident);
         sizes.data >= DATA_PAGES_MIN * page_bytes

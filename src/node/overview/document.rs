@@ -9,7 +9,7 @@ use crate::engine::base::pools::Pool;
 use crate::engine::keyspace::DatabaseStats;
 
 /// The values that follow the timestamp in each point of INFO timeline.
-pub const COLUMNS: [&str; 4] =
+pub(crate) const COLUMNS: [&str; 4] =
     ["requests_per_second", "write_p99_micros", "read_p99_micros", "memory_bytes"];
 
 /// The counts since the previous point, which follow the [`COLUMNS`]. Earlier releases omit them.
@@ -19,7 +19,7 @@ pub(crate) const CACHE_COLUMNS: [&str; 3] = ["hits", "misses", "evictions"];
 const EVENTS_MAX: usize = 50;
 
 impl Shards {
-    pub fn to_json(&self, prefixes: Option<&Prefixes>) -> Json {
+    pub(crate) fn to_json(&self, prefixes: Option<&Prefixes>) -> Json {
         let prefixes = prefixes.map(|it| ("prefixes", it.to_json()));
         Json::object(self.pairs().into_iter().chain([self.imports()]).chain(prefixes))
     }
@@ -30,7 +30,7 @@ impl Shards {
 
     /// Like [`Self::to_json`], plus the recent history of each member of the first shard, and the
     /// oldest last backup of all shards.
-    pub fn to_page_json(&self) -> Json {
+    pub(crate) fn to_page_json(&self) -> Json {
         let ages = self.overviews().map(|it| it.view.number("health_backup_age_seconds"));
         let oldest = ages.collect::<Option<Vec<_>>>().and_then(|ages| ages.into_iter().max());
         let more = [("backup_age_seconds", oldest.into()), self.imports(), self.own.history()];
@@ -58,13 +58,8 @@ impl Shards {
 }
 
 impl Overview {
-    pub fn to_json(&self) -> Json {
+    pub(crate) fn to_json(&self) -> Json {
         Json::object(self.pairs())
-    }
-
-    /// Like [`Self::to_json`], plus the recent history of each member.
-    pub fn to_page_json(&self) -> Json {
-        Json::object(self.pairs().into_iter().chain([self.history()]))
     }
 
     fn history(&self) -> (&'static str, Json) {

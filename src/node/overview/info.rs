@@ -3,19 +3,15 @@
 
 use memchr::memchr_iter;
 
-use super::json::Json;
 use crate::backup::cold_start::Inventory;
 use crate::engine::keyspace::DatabaseStats;
-
-/// Fields that stay strings in JSON even if they look like a number or a record.
-const TEXT_FIELDS: [&str; 3] = ["slot_name", "config_file", "raft_wrong_members"];
 
 /// More than the average field takes.
 pub(crate) const FIELD_BYTES: usize = 40;
 
 /// The names and values share one buffer, because a node builds this for each INFO that it answers.
 #[derive(Clone, Debug, Default)]
-pub struct Info {
+pub(crate) struct Info {
     text: String,
     /// Where each field's name starts, where its value starts, and where that ends.
     fields: Vec<[usize; 3]>,
@@ -39,7 +35,7 @@ fn tag(name: &str) -> u8 {
 }
 
 impl Info {
-    pub fn parse(text: &str) -> Self {
+    pub(crate) fn parse(text: &str) -> Self {
         let mut info = Self::default();
         for line in text.lines() {
             if let Some(title) = line.strip_prefix("# ") {
@@ -107,21 +103,21 @@ impl Info {
     }
 
     /// `None` if the field is missing or empty.
-    pub fn get(&self, name: &str) -> Option<&str> {
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
         let (_, value) = self.with_tag(tag(name)).find(|(other, _)| *other == name)?;
         Some(value).filter(|value| !value.is_empty())
     }
 
-    pub fn text(&self, name: &str) -> &str {
+    pub(crate) fn text(&self, name: &str) -> &str {
         self.get(name).unwrap_or_default()
     }
 
-    pub fn number(&self, name: &str) -> Option<u64> {
+    pub(crate) fn number(&self, name: &str) -> Option<u64> {
         self.get(name)?.parse().ok()
     }
 
     /// The values of the fields named `prefix` followed by a number.
-    pub fn numbered(&self, prefix: &'static str) -> impl Iterator<Item = &str> {
+    pub(crate) fn numbered(&self, prefix: &'static str) -> impl Iterator<Item = &str> {
         self.with_numbers(prefix).map(|(_, value)| value)
     }
 
@@ -169,17 +165,6 @@ impl Info {
         let is_outside = self.get("shard_phase").is_some_and(|phase| phase != "member");
         (self.text("raft_state") != "up", self.text("raft_is_voting") != "yes", is_outside)
     }
-
-    /// One object for each section, with types inferred from the text. Values of the form `a=1,b=2`
-    /// become nested objects.
-    pub fn to_json(&self) -> Json {
-        let mut fields = self.all().map(|(name, value)| (name, infer_type(name, value)));
-        Json::object(
-            self.sections
-                .iter()
-                .map(|(title, count)| (title.as_str(), Json::object(fields.by_ref().take(*count)))),
-        )
-    }
 }
 
 /// Does not stop early, so that the loop can use vector instructions.
@@ -188,17 +173,8 @@ fn is_printable_ascii(text: &str) -> bool {
     text.bytes().fold(true, |all, byte| all & (b' '..=b'~').contains(&byte))
 }
 
-fn infer_type(name: &str, value: &str) -> Json {
-    let pairs: Option<Vec<_>> = value.split(',').map(|pair| pair.split_once('=')).collect();
-    match pairs {
-        _ if TEXT_FIELDS.contains(&name) => value.into(),
-        Some(pairs) => Json::object(pairs.iter().map(|it| (it.0, Json::number_or_text(it.1)))),
-        None => Json::number_or_text(value),
-    }
-}
-
 /// One part of a value of the form `a=1,b=2`; empty if it is missing.
-pub fn part<'a>(value: &'a str, name: &str) -> &'a str {
+pub(crate) fn part<'a>(value: &'a str, name: &str) -> &'a str {
     let found = value.split(',').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
     found.unwrap_or_default()
 }

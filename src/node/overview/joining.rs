@@ -68,7 +68,7 @@ async fn find_member(own: &Info, survey: &mut impl Ask) -> Option<(String, Info)
 }
 
 impl JoinProgress {
-    pub fn to_json(&self) -> Json {
+    pub(crate) fn to_json(&self) -> Json {
         Json::object([("percent", self.percent.into()), ("seconds_left", self.seconds_left.into())])
     }
 }

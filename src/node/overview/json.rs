@@ -1,15 +1,15 @@
 //! Writes JSON.
 
 /// One encoded value.
-pub struct Json(String);
+pub(crate) struct Json(String);
 
 impl Json {
-    pub fn array(items: impl IntoIterator<Item = Self>) -> Self {
+    pub(crate) fn array(items: impl IntoIterator<Item = Self>) -> Self {
         let items: Vec<String> = items.into_iter().map(|item| item.0).collect();
         Self(format!("[{}]", items.join(",")))
     }
 
-    pub fn object<'a>(pairs: impl IntoIterator<Item = (&'a str, Self)>) -> Self {
+    pub(crate) fn object<'a>(pairs: impl IntoIterator<Item = (&'a str, Self)>) -> Self {
         let pair = |(name, value): (&str, Self)| format!("{}:{}", Self::from(name).0, value.0);
         Self(format!("{{{}}}", pairs.into_iter().map(pair).collect::<Vec<_>>().join(",")))
     }
@@ -20,7 +20,7 @@ impl Json {
     }
 
     /// A number if the text is a plain decimal one, else a string.
-    pub fn number_or_text(text: &str) -> Self {
+    pub(crate) fn number_or_text(text: &str) -> Self {
         let unsigned = text.strip_prefix('-').unwrap_or(text);
         let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, "0"));
         let is_whole = whole.parse::<u64>().is_ok_and(|number| number.to_string() == whole);
@@ -28,7 +28,7 @@ impl Json {
         if is_whole && is_fraction { Self(text.to_owned()) } else { text.into() }
     }
 
-    pub fn line(self) -> String {
+    pub(crate) fn line(self) -> String {
         self.0 + "\n"
     }
 }

@@ -21,16 +21,17 @@ use crate::base::address;
 use crate::engine::base::pools::Pools;
 
 pub(crate) use self::document::CACHE_COLUMNS;
-pub use self::document::COLUMNS;
+pub(crate) use self::document::COLUMNS;
+pub use self::health::Condition;
 pub(crate) use self::health::recovery::{command_line, redis_cli};
-pub use self::health::{Condition, Health, Warning};
+pub(crate) use self::health::{Health, Warning};
 pub(crate) use self::health::{UNDECIDED, restart_blocker};
 pub(crate) use self::info::FIELD_BYTES;
-pub use self::info::{Info, part};
-pub use self::json::Json;
+pub(crate) use self::info::{Info, part};
+pub(crate) use self::json::Json;
 pub(crate) use self::prefixes::{PREFIX_SECTIONS, PrefixPoll, PrefixSources, Prefixes};
 pub(crate) use self::shards::{Listed, Migration, Shards, other_nodes as other_shards_nodes};
-pub use self::survey::{Answer, Dial, SECTIONS, Survey};
+pub(crate) use self::survey::{Answer, Dial, SECTIONS, Survey};
 pub(crate) use self::survey::{Ask, NodeSurvey};
 
 /// Maximum members to query, because each one needs a connection.
@@ -45,13 +46,13 @@ pub(crate) const ONLY_VOTER: &str = "stopping the only voter would lose all data
 /// The answer of the other members in [`Overview::of_node`].
 const NOT_ASKED: &str = "not queried";
 
-pub struct Overview {
+pub(crate) struct Overview {
     /// The leader's INFO if the leader replied, otherwise the first node's.
-    pub view: Info,
+    pub(crate) view: Info,
     /// The member id of the first node queried.
-    pub asked: u64,
+    pub(crate) asked: u64,
     /// Sorted by address, so that a restarted node keeps its position.
-    pub members: Vec<Member>,
+    pub(crate) members: Vec<Member>,
     /// The address at which the first node was queried.
     asked_at: String,
     /// What a tool needs to connect, apart from the address and the password.
@@ -60,20 +61,20 @@ pub struct Overview {
     peers: BTreeMap<String, Answer>,
 }
 
-pub struct Member {
-    pub id: u64,
-    pub address: String,
-    pub role: Role,
+pub(crate) struct Member {
+    pub(crate) id: u64,
+    pub(crate) address: String,
+    pub(crate) role: Role,
     /// Whether the node that [`Overview::view`] comes from is connected to this member, or is this
     /// member.
-    pub is_linked: bool,
+    pub(crate) is_linked: bool,
     /// How many entries this member is behind the leader's log.
-    pub lag: Option<u64>,
-    pub answer: Answer,
+    pub(crate) lag: Option<u64>,
+    pub(crate) answer: Answer,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
+pub(crate) enum Role {
     Leader,
     Follower,
     Learner,
@@ -92,7 +93,7 @@ impl Role {
         }
     }
 
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Leader => "leader",
             Self::Follower => "follower",
@@ -106,7 +107,7 @@ impl Role {
 impl Overview {
     /// Queries the members listed in `first`, which is the INFO of the node at `address`. If that
     /// node is still joining, the list may come from a member instead.
-    pub fn gather(address: &str, first: Info, survey: &mut Survey) -> Self {
+    pub(crate) fn gather(address: &str, first: Info, survey: &mut Survey) -> Self {
         futures_lite::future::block_on(Self::gather_with(address, first, survey))
     }
 
@@ -177,11 +178,11 @@ impl Overview {
         if member.id == self.asked { &self.asked_at } else { &member.address }
     }
 
-    pub fn leader(&self) -> Option<&Member> {
+    pub(crate) fn leader(&self) -> Option<&Member> {
         self.members.iter().find(|member| member.role == Role::Leader)
     }
 
-    pub fn voters_gone(&self) -> impl Iterator<Item = &Member> {
+    pub(crate) fn voters_gone(&self) -> impl Iterator<Item = &Member> {
         self.members.iter().filter(|member| member.votes() && member.is_gone())
     }
 
@@ -189,7 +190,7 @@ impl Overview {
         self.members.iter().filter(|member| member.state() == "up").count()
     }
 
-    pub fn keys(&self) -> u64 {
+    pub(crate) fn keys(&self) -> u64 {
         let counts = self.view.numbered("db").filter_map(|it| part(it, "keys").parse().ok());
         counts.fold(0, u64::saturating_add)
     }
@@ -236,13 +237,13 @@ impl Overview {
     }
 
     /// A part of `health_memory_needed`.
-    pub fn memory_needed(&self, name: &str) -> Option<u64> {
+    pub(crate) fn memory_needed(&self, name: &str) -> Option<u64> {
         part(self.view.text("health_memory_needed"), name).parse().ok()
     }
 
     /// Why it is not safe to restart a node now, if it is not. A voter counts as available only if
     /// it reports that itself.
-    pub fn restart_obstacle(&self) -> Option<String> {
+    pub(crate) fn restart_obstacle(&self) -> Option<String> {
         let reported = self.view.text("health_may_restart").strip_prefix("no (");
         if let Some(why) = reported.and_then(|rest| rest.strip_suffix(')')) {
             return Some(why.to_owned());
@@ -294,24 +295,24 @@ impl Member {
         }
     }
 
-    pub fn info(&self) -> Option<&Info> {
+    pub(crate) fn info(&self) -> Option<&Info> {
         self.answer.as_ref().ok()
     }
 
-    pub fn text(&self, field: &str) -> Option<&str> {
+    pub(crate) fn text(&self, field: &str) -> Option<&str> {
         self.info()?.get(field)
     }
 
-    pub fn number(&self, field: &str) -> Option<u64> {
+    pub(crate) fn number(&self, field: &str) -> Option<u64> {
         self.info()?.number(field)
     }
 
-    pub fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         self.text("slot_name").unwrap_or(&self.address)
     }
 
     /// Includes the commit if the member reports it.
-    pub fn version(&self) -> Option<&str> {
+    pub(crate) fn version(&self) -> Option<&str> {
         self.text("health_version").or(self.text("mayfly_version"))
     }
 
@@ -325,7 +326,7 @@ impl Member {
 
     /// The member's `raft_state`, or `gone`, `silent` (connected, but not replying to INFO) or
     /// `cut_off`.
-    pub fn state(&self) -> &str {
+    pub(crate) fn state(&self) -> &str {
         match (self.text("raft_state"), self.is_linked) {
             (Some("up"), false) => "cut_off",
             (Some(state), _) => state,
@@ -335,7 +336,7 @@ impl Member {
     }
 
     /// Entries that the member knows to be committed, and has yet to apply.
-    pub fn apply_lag(&self) -> Option<u64> {
+    pub(crate) fn apply_lag(&self) -> Option<u64> {
         let applied = self.number("raft_last_applied_index")?;
         Some(self.number("raft_commit_index")?.saturating_sub(applied))
     }

@@ -35,17 +35,17 @@ struct Attempts {
 }
 
 pub(crate) struct Prefixes {
-    pub table: PrefixTable,
+    pub(crate) table: PrefixTable,
     /// The age of the oldest shard's result.
-    pub age_ms: Option<u64>,
+    pub(crate) age_ms: Option<u64>,
     /// Whether the table lacks a shard that may yet answer.
-    pub is_searching: bool,
+    pub(crate) is_searching: bool,
     /// For each shard that cannot answer, why.
-    pub problems: Vec<String>,
+    pub(crate) problems: Vec<String>,
 }
 
 impl Shards {
-    pub fn prefix_sources(&self) -> PrefixSources {
+    pub(crate) fn prefix_sources(&self) -> PrefixSources {
         let source = |shard: Option<&str>, overview: Option<&Overview>| Source {
             shard: shard.map(str::to_owned),
             cluster: overview.map_or("", |it| it.view.text("raft_dbid")).to_owned(),
@@ -71,7 +71,7 @@ impl Overview {
 
 impl PrefixPoll {
     /// The nodes to ask for [`PREFIX_SECTIONS`] now.
-    pub fn addresses(&self, sources: &PrefixSources) -> Vec<String> {
+    pub(crate) fn addresses(&self, sources: &PrefixSources) -> Vec<String> {
         sources.0.iter().filter_map(|source| self.choice(source)).cloned().collect()
     }
 
@@ -81,7 +81,7 @@ impl PrefixPoll {
     }
 
     /// `answers` are those of [`Self::addresses`].
-    pub fn read(
+    pub(crate) fn read(
         &mut self,
         sources: &PrefixSources,
         answers: &BTreeMap<String, Answer>,
@@ -149,7 +149,7 @@ fn table_of(info: &Info) -> PrefixTable {
 }
 
 impl Prefixes {
-    pub fn to_json(&self) -> Json {
+    pub(crate) fn to_json(&self) -> Json {
         let parts = |totals: Totals| totals.parts().map(|(name, number)| (name, number.into()));
         let row = |row: &Row| {
             let database = ("database", u64::from(row.database).into());

@@ -15,15 +15,15 @@ const NODES_MAX: usize = 512;
 
 /// A cluster, which may be sharded.
 pub(crate) struct Shards {
-    pub own: Overview,
+    pub(crate) own: Overview,
     /// By name; an error if no node of the shard has answered.
     others: BTreeMap<String, Result<Overview, String>>,
 }
 
 /// One shard.
 pub(crate) struct Listed<'a> {
-    pub name: &'a str,
-    pub overview: Result<&'a Overview, &'a str>,
+    pub(crate) name: &'a str,
+    pub(crate) overview: Result<&'a Overview, &'a str>,
     /// Its line of INFO shards, from the shard itself if possible.
     line: &'a str,
 }
@@ -37,7 +37,7 @@ pub(crate) struct Migration<'a> {
 impl Shards {
     /// `survey` must not be the one that `own` was gathered with, or each use would end the workers
     /// of the other.
-    pub async fn gather(own: Overview, survey: &mut impl Ask) -> Self {
+    pub(crate) async fn gather(own: Overview, survey: &mut impl Ask) -> Self {
         let answers = survey.answers(&other_nodes(&own.view)).await;
         Self::of(own, &answers)
     }
@@ -52,12 +52,12 @@ impl Shards {
     }
 
     /// The name of the shard that was queried first; `None` if the cluster is not sharded.
-    pub fn own_name(&self) -> Option<&str> {
+    pub(crate) fn own_name(&self) -> Option<&str> {
         self.own.view.get("shard_name")
     }
 
     /// Sorted by name, with numbers in numerical order. Empty if the cluster is not sharded.
-    pub fn listed(&self) -> Vec<Listed<'_>> {
+    pub(crate) fn listed(&self) -> Vec<Listed<'_>> {
         let own = self.own_name().map(|name| (name, Ok(&self.own)));
         let others =
             self.others.iter().map(|(name, it)| (&**name, it.as_ref().map_err(|it| &**it)));
@@ -73,15 +73,15 @@ impl Shards {
     }
 
     /// The shards that have answered.
-    pub fn overviews(&self) -> impl Iterator<Item = &Overview> {
+    pub(crate) fn overviews(&self) -> impl Iterator<Item = &Overview> {
         [&self.own].into_iter().chain(self.others.values().flatten())
     }
 
-    pub fn keys(&self) -> u64 {
+    pub(crate) fn keys(&self) -> u64 {
         self.overviews().map(Overview::keys).fold(0, u64::saturating_add)
     }
 
-    pub fn migrations(&self) -> Vec<Migration<'_>> {
+    pub(crate) fn migrations(&self) -> Vec<Migration<'_>> {
         let mut by_id: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for Overview { view, .. } in self.overviews() {
             for line in view.numbered("shard_migration") {
@@ -96,7 +96,7 @@ impl Shards {
     }
 
     /// The warnings of all shards, most severe first. Each names its shard, unless it spans them.
-    pub fn warnings(&self) -> Vec<Warning> {
+    pub(crate) fn warnings(&self) -> Vec<Warning> {
         if self.own_name().is_none() {
             return self.own.warnings();
         }
@@ -116,7 +116,7 @@ impl Shards {
         all
     }
 
-    pub fn health(&self) -> Health {
+    pub(crate) fn health(&self) -> Health {
         self.warnings().first().map_or(Health::Ok, |warning| warning.severity)
     }
 }
@@ -127,31 +127,31 @@ impl Listed<'_> {
     }
 
     /// The name of the shard's health apart from the conditions that span shards, or `unknown`.
-    pub fn health(&self) -> &'static str {
+    pub(crate) fn health(&self) -> &'static str {
         let Ok(overview) = self.overview else { return "unknown" };
         let worst = overview.warnings().into_iter().find(|it| !it.condition.spans_shards());
         worst.map_or(Health::Ok, |warning| warning.severity).name()
     }
 
-    pub fn phase(&self) -> Option<&str> {
+    pub(crate) fn phase(&self) -> Option<&str> {
         self.overview.ok()?.view.get("shard_phase")
     }
 
-    pub fn slots(&self) -> u64 {
+    pub(crate) fn slots(&self) -> u64 {
         part(self.line, "slots").parse().unwrap_or(0)
     }
 
     /// In the syntax of `shard-slots`.
-    pub fn ranges(&self) -> String {
+    pub(crate) fn ranges(&self) -> String {
         part(self.line, "ranges").replace(' ', ",")
     }
 
-    pub fn addresses(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = &str> {
         nodes(self.line)
     }
 
     /// How many members are up, and how many there are.
-    pub fn members_up(&self) -> [usize; 2] {
+    pub(crate) fn members_up(&self) -> [usize; 2] {
         match self.overview {
             Ok(overview) => [overview.members_up(), overview.members.len()],
             Err(_) => [0, self.addresses().count()],
@@ -161,15 +161,15 @@ impl Listed<'_> {
 
 impl<'a> Migration<'a> {
     /// A part of the migration's line in INFO shards; empty if neither side reports it.
-    pub fn text(&self, name: &str) -> &'a str {
+    pub(crate) fn text(&self, name: &str) -> &'a str {
         self.lines.iter().map(|line| part(line, name)).find(|it| !it.is_empty()).unwrap_or_default()
     }
 
-    pub fn number(&self, name: &str) -> Option<u64> {
+    pub(crate) fn number(&self, name: &str) -> Option<u64> {
         self.text(name).parse().ok()
     }
 
-    pub fn ranges(&self) -> String {
+    pub(crate) fn ranges(&self) -> String {
         self.text("ranges").replace(' ', ",")
     }
 }

@@ -21,7 +21,7 @@ use crate::node::shared::settings::{Live, SharedSettings};
 use crate::sys;
 
 /// The INFO sections that an overview needs.
-pub const SECTIONS: &[&str] = &[
+pub(crate) const SECTIONS: &[&str] = &[
     "server",
     "clients",
     "memory",
@@ -41,10 +41,10 @@ pub const SECTIONS: &[&str] = &[
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A node's INFO, or why it could not be fetched.
-pub type Answer = Result<Info, String>;
+pub(crate) type Answer = Result<Info, String>;
 
 /// Connects to an address and authenticates.
-pub type Dial = Arc<dyn Fn(&str) -> Result<Client, Unreachable> + Send + Sync>;
+pub(crate) type Dial = Arc<dyn Fn(&str) -> Result<Client, Unreachable> + Send + Sync>;
 
 type Query = Sender<Answer>;
 
@@ -83,7 +83,7 @@ impl Workers {
 }
 
 /// A survey that blocks.
-pub struct Survey {
+pub(crate) struct Survey {
     dial: Dial,
     timeout: Duration,
     sections: &'static [&'static str],
@@ -91,7 +91,7 @@ pub struct Survey {
 }
 
 impl Survey {
-    pub fn new(dial: Dial, timeout: Duration) -> Self {
+    pub(crate) fn new(dial: Dial, timeout: Duration) -> Self {
         Self { dial, timeout, sections: SECTIONS, threads: Workers::default() }
     }
 
@@ -101,7 +101,7 @@ impl Survey {
     }
 
     /// Returns an answer for each address. Threads for addresses that are no longer listed exit.
-    pub fn ask(&mut self, addresses: &[String]) -> BTreeMap<String, Answer> {
+    pub(crate) fn ask(&mut self, addresses: &[String]) -> BTreeMap<String, Answer> {
         let asked = self.threads.query(addresses, |address, queries| {
             let (dial, sections) = (Arc::clone(&self.dial), self.sections);
             let next = async move || queries.recv_timeout(IDLE_TIMEOUT);
@@ -132,12 +132,12 @@ pub(crate) struct NodeSurvey {
 }
 
 impl NodeSurvey {
-    pub fn new(settings: Arc<SharedSettings>, timeout: Duration) -> Self {
+    pub(crate) fn new(settings: Arc<SharedSettings>, timeout: Duration) -> Self {
         Self { settings, timeout, sections: SECTIONS, tasks: Workers::default() }
     }
 
     /// Precondition: `raft` is among them.
-    pub fn of_sections(self, sections: &'static [&'static str]) -> Self {
+    pub(crate) fn of_sections(self, sections: &'static [&'static str]) -> Self {
         Self { sections, ..self }
     }
 }

@@ -1,4 +1,4 @@
 //! Replication from Redis and to Redis, and the loading of backups.
 
-pub mod export;
-pub mod import;
+pub(crate) mod export;
+pub(crate) mod import;

@@ -1,4 +1,4 @@
 //! What a node reports about itself: INFO, metrics, probes and the live page.
 
 pub(crate) mod http;
-pub mod info;
+pub(crate) mod info;

@@ -2,6 +2,6 @@
 //! work through mailboxes, and publish their status in shared atomics.
 
 pub mod apply;
-pub mod cores;
-pub mod net;
-pub mod raft;
+pub(crate) mod cores;
+pub(crate) mod net;
+pub(crate) mod raft;

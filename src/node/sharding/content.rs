@@ -76,7 +76,7 @@ pub(super) struct Repairer {
 }
 
 impl Repairer {
-    pub fn new(local: Local, name: &str, cluster: ClusterId) -> Self {
+    pub(crate) fn new(local: Local, name: &str, cluster: ClusterId) -> Self {
         let (theirs, ours) = Default::default();
         let link = local.link(Target::Shard(name.to_owned())).with_timeout(REPAIR_TIMEOUT);
         Self { local, name: name.to_owned(), link, cluster, theirs, ours }
@@ -84,7 +84,7 @@ impl Repairer {
 
     /// Repairs a shard that still lacks a revision of the last step. Until then, the change itself
     /// is probably in flight.
-    pub async fn step(&mut self) -> Result<(), LinkError> {
+    pub(crate) async fn step(&mut self) -> Result<(), LinkError> {
         let (ours, shard) = (self.local.shared.bus.revision(), self.local.shard()?);
         if ours <= self.theirs || shard.has_left() {
             return Ok(());

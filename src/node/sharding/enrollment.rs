@@ -25,7 +25,7 @@ pub(super) struct Enroller {
 
 impl Enroller {
     /// Enrolls a new cluster, unless it must wait. Returns the pause before the next attempt.
-    pub async fn step(
+    pub(crate) async fn step(
         &mut self,
         local: &Local,
         leader: &Leadership,
@@ -100,7 +100,7 @@ impl Enroller {
 
     /// Learns the views of the seeds, so that the shard waits for every shard that they know.
     /// Returns the pause before the next attempt, or `None` when it may describe itself.
-    pub async fn discover(
+    pub(crate) async fn discover(
         &mut self,
         local: &Local,
         leadership: &Leadership,
@@ -147,7 +147,11 @@ impl Enroller {
 
     /// Copies the content of another shard into an empty one that `mayfly shard add` has enrolled.
     /// Returns false while it knows no other shard.
-    pub async fn complete(&mut self, local: &Local, shard: &Shard) -> Result<bool, LinkError> {
+    pub(crate) async fn complete(
+        &mut self,
+        local: &Local,
+        shard: &Shard,
+    ) -> Result<bool, LinkError> {
         let (view, own) = (shard.view(), shard.view().own());
         let is_added = own.version == 0
             && own.initial_slots.is_empty()

@@ -22,18 +22,18 @@ pub(super) struct Fetcher {
     published: u64,
     received: u64,
     /// Set while it stands in for the other shard's leader.
-    pub pause: Option<Duration>,
+    pub(crate) pause: Option<Duration>,
 }
 
 impl Fetcher {
-    pub fn new(local: &Local, name: &str, from: ClusterId) -> Self {
+    pub(crate) fn new(local: &Local, name: &str, from: ClusterId) -> Self {
         let (local, name) = (local.clone(), name.to_owned());
         Self { local, name, from, published: 0, received: 0, pause: None }
     }
 
     /// Starts to fetch if messages were due at the previous step and none has come since, and stops
     /// once the other shard has sent one itself.
-    pub async fn step(&mut self, link: &mut ShardLink) -> Result<(), LinkError> {
+    pub(crate) async fn step(&mut self, link: &mut ShardLink) -> Result<(), LinkError> {
         self.pause = self.pause.map(|it| it.saturating_mul(2));
         let id = format!("{:x}", self.from);
         let request = [b"RAFT.FORWARD", &b"MESSAGES"[..], id.as_bytes()];

@@ -31,7 +31,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Where a link leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Target {
+pub(crate) enum Target {
     /// This node.
     Own,
     /// Any node of the shard with this name, preferably its leader.
@@ -41,7 +41,7 @@ pub enum Target {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum LinkError {
+pub(crate) enum LinkError {
     /// The shard's error reply. The connection stays open, unless the error is NOAUTH.
     #[error("{0}")]
     Refused(String),
@@ -73,7 +73,11 @@ struct Connection<T> {
 }
 
 impl<T: Transport> ShardLink<T> {
-    pub fn new(shared: &Arc<Shared>, settings: &Arc<SharedSettings>, target: Target) -> Self {
+    pub(crate) fn new(
+        shared: &Arc<Shared>,
+        settings: &Arc<SharedSettings>,
+        target: Target,
+    ) -> Self {
         let (shared, settings) = (Arc::clone(shared), Arc::clone(settings));
         let (timeout, failed) = (TIMEOUT, Vec::new());
         Self {
@@ -90,38 +94,38 @@ impl<T: Transport> ShardLink<T> {
         }
     }
 
-    pub fn with_timeout(self, timeout: Duration) -> Self {
+    pub(crate) fn with_timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
     }
 
     /// Changes the timeout, even for the requests in flight. Precondition: it is not zero.
-    pub fn set_timeout(&mut self, timeout: Duration) {
+    pub(crate) fn set_timeout(&mut self, timeout: Duration) {
         self.timeout = timeout;
         // If this fails, the next read or write reports a closed connection.
         self.connection.take_if(|it| it.client.set_timeout(timeout).is_err());
     }
 
     /// Chooses the database of the following requests. Precondition: nothing is in flight.
-    pub fn select(&mut self, database: u8) {
+    pub(crate) fn select(&mut self, database: u8) {
         if std::mem::replace(&mut self.database, database) != database {
             self.connection = None;
         }
     }
 
     /// Chooses the counters for the following requests and replies.
-    pub fn count_in(&mut self, traffic: fn(&Bus) -> &Traffic) {
+    pub(crate) fn count_in(&mut self, traffic: fn(&Bus) -> &Traffic) {
         self.traffic = Some(traffic);
     }
 
     /// Appends a request to the shard's log. Returns the shard's view after that entry.
-    pub async fn apply(&mut self, request: &Request) -> Result<View, LinkError> {
+    pub(crate) async fn apply(&mut self, request: &Request) -> Result<View, LinkError> {
         let reply = self.call(&[b"RAFT.SHARD", b"APPLY", &shard::encode(request)]).await?;
         let view = bulk(&reply).and_then(|bytes| shard::decode::<View>(bytes).ok());
         view.filter(View::is_valid).ok_or_else(|| self.fail_unexpected())
     }
 
     /// Reads the shard's state, which is `None` if its cluster is not sharded.
-    pub async fn state(&mut self) -> Result<Option<Shard>, LinkError> {
+    pub(crate) async fn state(&mut self) -> Result<Option<Shard>, LinkError> {
         let reply = self.call(&[b"RAFT.SHARD", b"STATE"]).await?;
         let state = bulk(&reply).and_then(|bytes| shard::decode::<Option<Shard>>(bytes).ok());
         let is_valid = |state: &Option<Shard>| state.iter().all(|it| it.view().is_valid());
@@ -135,7 +139,7 @@ impl<T: Transport> ShardLink<T> {
     }
 
     /// Runs one command, at the first node that accepts it. Precondition: nothing is in flight.
-    pub async fn call(&mut self, argv: &[&[u8]]) -> Result<Reply, LinkError> {
+    pub(crate) async fn call(&mut self, argv: &[&[u8]]) -> Result<Reply, LinkError> {
         let mut nodes_left = self.addresses().len();
         loop {
             self.send(argv).await?;
@@ -148,7 +152,7 @@ impl<T: Transport> ShardLink<T> {
     }
 
     /// Sends a command without waiting for its reply. The caller limits [`ShardLink::in_flight`].
-    pub async fn send(&mut self, argv: &[&[u8]]) -> Result<(), LinkError> {
+    pub(crate) async fn send(&mut self, argv: &[&[u8]]) -> Result<(), LinkError> {
         let request = client::encode(argv);
         let connection = self.connect().await?;
         connection.in_flight += 1;
@@ -160,7 +164,7 @@ impl<T: Transport> ShardLink<T> {
     }
 
     /// Returns the reply to the oldest command in flight.
-    pub async fn receive(&mut self) -> Result<Reply, LinkError> {
+    pub(crate) async fn receive(&mut self) -> Result<Reply, LinkError> {
         let reply = self.read().await?;
         self.judge(reply)
     }
@@ -175,7 +179,7 @@ impl<T: Transport> ShardLink<T> {
     }
 
     /// Gives up on a node whose reply makes no sense.
-    pub fn fail_unexpected(&mut self) -> LinkError {
+    pub(crate) fn fail_unexpected(&mut self) -> LinkError {
         self.fail("unexpected reply to RAFT.SHARD")
     }
 
@@ -339,7 +343,7 @@ impl<T: Transport> ShardLink<T> {
 
 impl ShardLink {
     /// Returns the node's address and the connection. Precondition: the last call has succeeded.
-    pub fn detach(self) -> Result<(String, Detached), LinkError> {
+    pub(crate) fn detach(self) -> Result<(String, Detached), LinkError> {
         let Connection { client, address, .. } =
             self.connection.expect("invariant: it has just replied");
         Ok((address, client.detach().map_err(|error| LinkError::Failed(error.to_string()))?))

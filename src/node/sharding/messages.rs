@@ -36,7 +36,7 @@ pub(super) struct Sender {
     local: Local,
     to: ClusterId,
     /// The next message to send.
-    pub cursor: Cursor,
+    pub(crate) cursor: Cursor,
     /// Why the receiver must be told where the messages continue.
     skip: Option<Skip>,
 }
@@ -48,12 +48,12 @@ enum Skip {
 }
 
 impl Sender {
-    pub fn new(local: &Local, to: ClusterId, cursor: Cursor) -> Self {
+    pub(crate) fn new(local: &Local, to: ClusterId, cursor: Cursor) -> Self {
         Self { local: local.clone(), to, cursor, skip: Some(Skip::Start) }
     }
 
     /// Sends the next messages in one request.
-    pub async fn send(&mut self, link: &mut ShardLink) -> Result<(), LinkError> {
+    pub(crate) async fn send(&mut self, link: &mut ShardLink) -> Result<(), LinkError> {
         let entries = self.local.shared.bus.backlog.read(self.cursor);
         entries.first().into_iter().for_each(|first| self.drop_before(first.start));
         let (to, from) = (hex(self.to), hex(self.local.shard()?.view().own().incarnation.cluster));
@@ -85,7 +85,7 @@ impl Sender {
     }
 
     /// Drops the messages before `cursor`.
-    pub fn drop_before(&mut self, cursor: Cursor) {
+    pub(crate) fn drop_before(&mut self, cursor: Cursor) {
         if cursor > self.cursor {
             self.local.shared.bus.dropped_messages.fetch_add(cursor - self.cursor, Relaxed);
             (self.cursor, self.skip) = (cursor, Some(Skip::Gap));

@@ -22,16 +22,16 @@ mod content;
 mod coordinator;
 mod enrollment;
 mod fetch;
-pub mod link;
+pub(crate) mod link;
 mod messages;
-pub mod migration;
+pub(crate) mod migration;
 mod peer;
 mod placement;
 pub(crate) mod profiles;
 pub(crate) mod restore;
 mod rivals;
 mod seeds;
-pub mod strays;
+pub(crate) mod strays;
 mod subscribers;
 mod survey;
 
@@ -55,19 +55,19 @@ fn hex(cluster: ClusterId) -> String {
 
 /// This node, as its sharding tasks see it.
 #[derive(Clone)]
-pub struct Local {
-    pub shared: Arc<Shared>,
-    pub settings: Arc<SharedSettings>,
+pub(crate) struct Local {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) settings: Arc<SharedSettings>,
 }
 
 impl Local {
     /// Starts the coordinator, which idles whenever this node does not lead.
-    pub fn start_coordinator(self) -> io::Result<()> {
+    pub(crate) fn start_coordinator(self) -> io::Result<()> {
         self.spawn(async |local| coordinator::run(&local).await)
     }
 
     /// RAFT.SHARDGROUP LINK: introduces this shard to the one at `address`, and answers the client.
-    pub fn link_shard(self, address: String, admin: Admin, net: &Mailbox<ToNet>) {
+    pub(crate) fn link_shard(self, address: String, admin: Admin, net: &Mailbox<ToNet>) {
         let shared = &self.shared;
         if shared.bus.is_linking.swap(true, AcqRel) {
             return admin.answer(net, |it| it.error_text("TRYAGAIN another link is in progress"));

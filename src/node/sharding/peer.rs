@@ -64,7 +64,13 @@ struct Worker {
 type Comparison = (i64, bool, i64);
 
 impl Peer {
-    pub fn start(local: &Local, name: &str, cluster: ClusterId, cursor: Cursor, news: u64) -> Self {
+    pub(crate) fn start(
+        local: &Local,
+        name: &str,
+        cluster: ClusterId,
+        cursor: Cursor,
+        news: u64,
+    ) -> Self {
         local.shared.bus.backlog.note_sent(name, cursor);
         let (name, news, is_stopped) = (name.to_owned(), news.into(), false.into());
         let link = local.link(Target::Shard(name.clone())).with_timeout(TIMEOUT);
@@ -80,11 +86,11 @@ impl Peer {
         peer
     }
 
-    pub fn cluster(&self) -> ClusterId {
+    pub(crate) fn cluster(&self) -> ClusterId {
         self.control.cluster
     }
 
-    pub fn notify(&self, news: u64) {
+    pub(crate) fn notify(&self, news: u64) {
         if self.control.news.replace(news) != news {
             self.local.shared.bus.backlog.wake();
         }

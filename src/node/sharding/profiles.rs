@@ -39,7 +39,7 @@ struct Watched {
 }
 
 impl ProfileWatch {
-    pub fn tick(&mut self, members: &[Member], shared: &Arc<Shared>, live: &Live) {
+    pub(crate) fn tick(&mut self, members: &[Member], shared: &Arc<Shared>, live: &Live) {
         let version = (shared.sharding.changes(), members.iter().fold(0, |all, it| all ^ it.boot));
         let is_recent = |(seen, at): (_, Instant)| seen == version && at.elapsed() < INTERVAL;
         let is_current = self.checked.is_some_and(is_recent);

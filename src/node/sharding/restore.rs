@@ -26,16 +26,16 @@ const GAP_PROBABILITY_MIN: f64 = 1e-9;
 
 /// The slots that a new shard is going to own.
 pub(crate) struct Share {
-    pub slots: SlotSet,
+    pub(crate) slots: SlotSet,
     /// That of the running shards, if there are any.
-    pub layout: Option<Layout>,
+    pub(crate) layout: Option<Layout>,
     /// The view of a running shard, if this one returns to the slots that it has there.
     returns_to: Option<View>,
 }
 
 impl Share {
     /// Blocks until the seeds have answered. `None` if the cluster is not to be a shard.
-    pub fn predict(local: &Local, cluster: ClusterId) -> Result<Option<Self>, String> {
+    pub(crate) fn predict(local: &Local, cluster: ClusterId) -> Result<Option<Self>, String> {
         let Some(options) = &local.shared.bus.options else { return Ok(None) };
         let (name, may_claim) = (options.name.clone(), !options.initial_slots.is_empty());
         let member = block_on(local, async move |local| {
@@ -79,7 +79,7 @@ impl Default for Contents {
 }
 
 impl Contents {
-    pub fn note(&mut self, item: &Item, layout: Layout) {
+    pub(crate) fn note(&mut self, item: &Item, layout: Layout) {
         self.layout = layout;
         match item {
             Item::Aux { name, value } if name == SHARD_SLOTS => {
@@ -94,12 +94,17 @@ impl Contents {
     }
 
     /// Adds the keys of the files that this shard has no need to read.
-    pub fn note_others(&mut self, other_keys: &[(u16, u64)]) {
+    pub(crate) fn note_others(&mut self, other_keys: &[(u16, u64)]) {
         other_keys.iter().for_each(|(slot, keys)| self.keys[usize::from(*slot)] = *keys);
     }
 
     /// Fails if the restored cluster would lack keys. Otherwise starts the audit.
-    pub fn check(&self, local: &Local, share: &Share, is_folder: bool) -> Result<(), String> {
+    pub(crate) fn check(
+        &self,
+        local: &Local,
+        share: &Share,
+        is_folder: bool,
+    ) -> Result<(), String> {
         // If one lost shard returns, the slots that it gave away have newer keys elsewhere.
         if !is_folder && share.returns_to.is_none() {
             let is_chosen = !local.settings.get("shard-slots").is_empty()
@@ -156,12 +161,12 @@ impl Contents {
         ))
     }
 
-    pub fn used_slots(&self) -> SlotSet {
+    pub(crate) fn used_slots(&self) -> SlotSet {
         (0..SLOT_COUNT).filter(|slot| self.keys[usize::from(*slot)] > 0).collect()
     }
 
     /// Describes the slots of the files, if they are only a part of a sharded cluster.
-    pub fn partial_slots(&self) -> Option<String> {
+    pub(crate) fn partial_slots(&self) -> Option<String> {
         match &self.recorded {
             Some(slots) => (*slots != SlotSet::all()).then(|| format!("the slots {slots}")),
             None => self.has_gap().then(|| "some slots".to_owned()),

@@ -45,7 +45,7 @@ pub(super) enum Seed {
 pub(super) struct Backoff(Duration);
 
 impl Backoff {
-    pub fn next(&mut self) -> Duration {
+    pub(crate) fn next(&mut self) -> Duration {
         self.0 = (self.0 * 3 / 2).clamp(PAUSE_FIRST, PAUSE_MAX);
         self.0
     }
@@ -61,12 +61,12 @@ pub(super) struct Search {
 }
 
 impl Search {
-    pub fn is_active(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         self.due.is_some()
     }
 
     /// Starts a round if one is due. Returns when to call this again, at most `longest`.
-    pub fn poll(&mut self, local: &Local, shard: &Shard, longest: Duration) -> Duration {
+    pub(crate) fn poll(&mut self, local: &Local, shard: &Shard, longest: Duration) -> Duration {
         let addresses = missing_seeds(local, shard);
         if addresses.is_empty() {
             (self.due, self.backoff) = Default::default();

@@ -15,10 +15,10 @@ const RETRY: Duration = Duration::from_millis(50);
 
 /// The queue of a task that starts on first use.
 #[derive(Default)]
-pub struct Strays(Option<flume::Sender<(Taken, Instant)>>);
+pub(crate) struct Strays(Option<flume::Sender<(Taken, Instant)>>);
 
 impl Strays {
-    pub fn send(&mut self, local: &Local, taken: Taken) {
+    pub(crate) fn send(&mut self, local: &Local, taken: Taken) {
         let sender = self.0.get_or_insert_with(|| {
             let (sender, receiver) = flume::bounded(STRAYS_MAX);
             if let Err(error) = local.spawn(async move |local| run(&local, &receiver).await) {

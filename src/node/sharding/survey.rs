@@ -29,28 +29,28 @@ pub(super) struct Survey {
 
 /// The shard that asks.
 pub(super) struct Asker<'a> {
-    pub name: &'a str,
+    pub(crate) name: &'a str,
     /// It has initial slots or an old map, either of which may be out of date.
-    pub may_claim: bool,
+    pub(crate) may_claim: bool,
     /// Its view, after a forced recovery.
-    pub recovered: Option<&'a View>,
+    pub(crate) recovered: Option<&'a View>,
 }
 
 #[derive(Default)]
 pub(super) struct Findings {
     /// Each shard that has answered, with the address of one of its nodes. Members come first.
-    pub shards: Vec<(String, Box<Shard>)>,
-    pub has_seeds: bool,
+    pub(crate) shards: Vec<(String, Box<Shard>)>,
+    pub(crate) has_seeds: bool,
 }
 
 impl Findings {
     /// The address of a shard that has joined.
-    pub fn member(&self) -> Option<&str> {
+    pub(crate) fn member(&self) -> Option<&str> {
         self.shards.first().filter(|(_, it)| it.view().has_joined).map(|(address, _)| &**address)
     }
 
     /// That shard's view.
-    pub fn member_view(&self) -> Option<&View> {
+    pub(crate) fn member_view(&self) -> Option<&View> {
         self.shards.first().map(|(_, it)| it.view()).filter(|it| it.has_joined)
     }
 }
@@ -58,12 +58,12 @@ impl Findings {
 impl Survey {
     /// A survey that does not wait for a first answer. Before a shard has admitted its nodes, they
     /// cannot be told from absent seeds.
-    pub fn before_loading() -> Self {
+    pub(crate) fn before_loading() -> Self {
         Self { started: None, first_answer: Some(Instant::now()) }
     }
 
     /// Asks every seed once. The error says what the shard must wait for.
-    pub async fn run(
+    pub(crate) async fn run(
         &mut self,
         local: &Local,
         leadership: &Leadership,

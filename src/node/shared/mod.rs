@@ -1,14 +1,14 @@
 //! State that every thread of a node can read: its identity, the [`status`] that each
 //! role publishes, and the shared parts of features. The command path takes no lock on it.
 
-pub mod clients;
-pub mod contact;
-pub mod mail;
-pub mod session;
-pub mod settings;
-pub mod shards;
-pub mod stats;
-pub mod status;
+pub(crate) mod clients;
+pub(crate) mod contact;
+pub(crate) mod mail;
+pub(crate) mod session;
+pub(crate) mod settings;
+pub(crate) mod shards;
+pub(crate) mod stats;
+pub(crate) mod status;
 
 use std::fmt::Display;
 use std::fs::File;
@@ -45,41 +45,41 @@ use self::status::long_script::LongScript;
 use crate::node::shared::contact::keepalive::Keepalive;
 use crate::node::shared::status::importing::Importing;
 
-pub struct Shared {
+pub(crate) struct Shared {
     /// The node name. It is stable across restarts, and identifies the member that this process
     /// replaces.
-    pub slot: String,
-    pub boot: Boot,
+    pub(crate) slot: String,
+    pub(crate) boot: Boot,
     /// This node takes part in its cluster as an observer.
-    pub observer: bool,
+    pub(crate) observer: bool,
     /// Another process has recently used this node's ports, so this one may be its replacement.
-    pub may_succeed: bool,
+    pub(crate) may_succeed: bool,
     /// `host:port` at which clients and peers reach this node.
-    pub client_address: String,
-    pub peer_address: String,
-    pub port: u16,
+    pub(crate) client_address: String,
+    pub(crate) peer_address: String,
+    pub(crate) port: u16,
     /// The `seeds` setting: further addresses at which to ask where the members are.
-    pub seeds: Vec<String>,
+    pub(crate) seeds: Vec<String>,
     /// One line that says which CPU runs which role.
-    pub layout: String,
+    pub(crate) layout: String,
     /// Why all roles share one thread, although there are enough CPUs for more.
     pub(crate) fold_reason: Option<String>,
     /// Whether the cores use io_uring or epoll.
-    pub interface: Interface,
+    pub(crate) interface: Interface,
     /// Names of the machine's settings that are not as recommended.
-    pub findings: Vec<&'static str>,
+    pub(crate) findings: Vec<&'static str>,
     /// The length of the peer list; 0 without one.
-    pub voters_configured: AtomicUsize,
+    pub(crate) voters_configured: AtomicUsize,
     /// Its next start would [bootstrap alone](contact::alone).
     pub(crate) bootstraps_alone: AtomicBool,
-    pub started: Instant,
+    pub(crate) started: Instant,
     /// `started` as Unix time, by the machine's wall clock.
-    pub started_unix_ms: Millis,
-    pub raft: RaftStatus,
-    pub apply: ApplyStatus,
+    pub(crate) started_unix_ms: Millis,
+    pub(crate) raft: RaftStatus,
+    pub(crate) apply: ApplyStatus,
     pub(crate) full_reports: FullReports,
-    pub net: NetStatus,
-    pub exit: ExitRequest,
+    pub(crate) net: NetStatus,
+    pub(crate) exit: ExitRequest,
     state: AtomicState,
     /// Why the cluster has not admitted this process yet. Written by the join thread and shown by
     /// INFO.
@@ -91,30 +91,30 @@ pub struct Shared {
     /// Set when the node stops itself.
     ending: Mutex<Option<Ending>>,
     /// The memory limit of the process.
-    pub memory: Memory,
+    pub(crate) memory: Memory,
     pub(crate) ledger: Arc<Ledger>,
-    pub clients: ClientCounters,
-    pub observed: Observed,
-    pub pause: Pause,
-    pub other_members: OtherMembers,
-    pub users: OwnUsers,
-    pub importing: Importing,
-    pub sharding: Sharding,
-    pub bus: Bus,
-    pub sentinels: Sentinels,
+    pub(crate) clients: ClientCounters,
+    pub(crate) observed: Observed,
+    pub(crate) pause: Pause,
+    pub(crate) other_members: OtherMembers,
+    pub(crate) users: OwnUsers,
+    pub(crate) importing: Importing,
+    pub(crate) sharding: Sharding,
+    pub(crate) bus: Bus,
+    pub(crate) sentinels: Sentinels,
     pub(crate) profiles: Profiles,
-    pub keepalive: Keepalive,
+    pub(crate) keepalive: Keepalive,
     pub(crate) core_loads: CoreLoads,
     pub(crate) kept_snapshot: KeptSnapshot,
     pub(crate) flushed: Arc<FlushedData>,
     pub(crate) backups: Backups,
-    pub long_script: LongScript,
-    pub refusals: Refusals,
+    pub(crate) long_script: LongScript,
+    pub(crate) refusals: Refusals,
 }
 
 /// What the process does after the node has stopped itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ending {
+pub(crate) enum Ending {
     /// Restart with the same binary and options, and no state.
     Anew,
     /// Exit, because no cluster has admitted the node, for this reason.
@@ -124,7 +124,7 @@ pub enum Ending {
 }
 
 impl Shared {
-    pub fn new(
+    pub(crate) fn new(
         slot: String,
         boot: Boot,
         client_address: String,
@@ -184,36 +184,36 @@ impl Shared {
     }
 
     /// Sets whether this node is an observer.
-    pub fn observing(mut self, observer: bool) -> Self {
+    pub(crate) fn observing(mut self, observer: bool) -> Self {
         self.observer = observer;
         self
     }
 
     /// Sets whether another process has recently used this node's ports.
-    pub fn succeeding(mut self, may_succeed: bool) -> Self {
+    pub(crate) fn succeeding(mut self, may_succeed: bool) -> Self {
         self.may_succeed = may_succeed;
         self
     }
 
-    pub fn with_seeds(mut self, seeds: Vec<String>) -> Self {
+    pub(crate) fn with_seeds(mut self, seeds: Vec<String>) -> Self {
         self.seeds = seeds;
         self
     }
 
     /// Sets the users of the configuration.
-    pub fn with_users(mut self, users: OwnUsers) -> Self {
+    pub(crate) fn with_users(mut self, users: OwnUsers) -> Self {
         self.users = users;
         self
     }
 
     /// Sets whether the cores use io_uring or epoll.
-    pub fn through(mut self, interface: Interface) -> Self {
+    pub(crate) fn through(mut self, interface: Interface) -> Self {
         self.interface = interface;
         self
     }
 
     /// Sets the results of the system check, and the memory limit.
-    pub fn on_machine(mut self, findings: Vec<&'static str>, memory: Memory) -> Self {
+    pub(crate) fn on_machine(mut self, findings: Vec<&'static str>, memory: Memory) -> Self {
         (self.findings, self.memory) = (findings, memory);
         self.ledger.set_limits(Limits::of(memory.limit));
         self
@@ -221,18 +221,18 @@ impl Shared {
 
     /// Whether this node is so close to its memory limit that it refuses commands that add data.
     #[inline]
-    pub fn is_out_of_memory(&self) -> bool {
+    pub(crate) fn is_out_of_memory(&self) -> bool {
         self.raft.is_short_of_memory.load(Ordering::Relaxed)
             && (!self.apply.can_make_room.load(Ordering::Relaxed)
                 || self.raft.is_memory_exhausted.load(Ordering::Relaxed))
     }
 
     /// Why the cluster has not admitted this process yet; empty if it has, or has not answered.
-    pub fn join_refusal(&self) -> String {
+    pub(crate) fn join_refusal(&self) -> String {
         self.join_refusal.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    pub fn set_join_refusal(&self, reason: &str) {
+    pub(crate) fn set_join_refusal(&self, reason: &str) {
         *self.join_refusal.lock().unwrap_or_else(PoisonError::into_inner) = reason.to_owned();
     }
 
@@ -246,7 +246,7 @@ impl Shared {
 
     /// The error that PING returns instead of PONG, if any. The usual Redis health probes know
     /// these codes: they route no clients to the node, but do not kill it.
-    pub fn ping_refusal(&self) -> Option<&'static str> {
+    pub(crate) fn ping_refusal(&self) -> Option<&'static str> {
         match self.state() {
             NodeState::Uninitialized | NodeState::Joining
                 if !self.raft.waits_for_others.load(Ordering::Relaxed) =>
@@ -264,7 +264,7 @@ impl Shared {
 
     /// The level of the cluster at the last applied entry.
     #[inline]
-    pub fn level(&self) -> Level {
+    pub(crate) fn level(&self) -> Level {
         self.apply.level()
     }
 
@@ -284,7 +284,7 @@ impl Shared {
     }
 
     /// Stops the node, and sets what the process does then.
-    pub fn end(&self, ending: Ending) {
+    pub(crate) fn end(&self, ending: Ending) {
         *self.ending.lock().unwrap_or_else(PoisonError::into_inner) = Some(ending);
         if let Err(error) = request_stop() {
             log::error!("cannot stop: {error}");
@@ -297,13 +297,13 @@ impl Shared {
     }
 
     /// Takes what [`Self::end`] has set. A stop request from outside cancels a restart.
-    pub fn take_ending(&self, is_stop_requested: bool) -> Option<Ending> {
+    pub(crate) fn take_ending(&self, is_stop_requested: bool) -> Option<Ending> {
         let ending = self.ending.lock().unwrap_or_else(PoisonError::into_inner).take();
         ending.filter(|ending| !is_stop_requested || *ending != Ending::Anew)
     }
 
     /// This process as it describes itself to the nodes listed in `--peers`.
-    pub fn fresh_node(&self) -> FreshNode {
+    pub(crate) fn fresh_node(&self) -> FreshNode {
         FreshNode {
             slot: self.slot.clone(),
             boot: self.boot,
@@ -313,30 +313,31 @@ impl Shared {
     }
 
     #[inline]
-    pub fn state(&self) -> NodeState {
+    pub(crate) fn state(&self) -> NodeState {
         self.state.get()
     }
 
     /// Advances the state by [`NodeState::after`]. Returns whether the event changed it.
-    pub fn report(&self, event: NodeEvent) -> bool {
+    pub(crate) fn report(&self, event: NodeEvent) -> bool {
         self.state.update(|state| state.after(event))
     }
 
     /// Bypasses the transition table, to set up a test. A node uses [`Self::report`].
-    pub fn set_state(&self, state: NodeState) {
+    #[cfg(test)]
+    pub(crate) fn set_state(&self, state: NodeState) {
         self.state.update(|current| if current == NodeState::Wrong { current } else { state });
     }
 }
 
 /// A random number from the operating system, for an incarnation id or a cluster id.
-pub fn random_id() -> u128 {
+pub(crate) fn random_id() -> u128 {
     let mut bytes = [0; 16];
     fill_randomly(&mut bytes);
     u128::from_ne_bytes(bytes)
 }
 
 /// Fills `bytes` with random bytes from the operating system.
-pub fn fill_randomly(bytes: &mut [u8]) {
+pub(crate) fn fill_randomly(bytes: &mut [u8]) {
     let from_file =
         |bytes: &mut [u8]| File::open("/dev/urandom").and_then(|mut file| file.read_exact(bytes));
     sys::fill_randomly(bytes)

@@ -12,7 +12,7 @@ use crate::engine::base::settings;
 use crate::engine::state::acl::{Acl, AddedPasswords};
 use crate::tls::SharedKeys;
 
-pub struct SharedSettings {
+pub(crate) struct SharedSettings {
     settings: Mutex<Settings>,
     /// The settings at startup.
     at_start: Settings,
@@ -32,7 +32,7 @@ pub struct SharedSettings {
 }
 
 impl SharedSettings {
-    pub fn new(settings: Settings, file: Option<PathBuf>) -> Self {
+    pub(crate) fn new(settings: Settings, file: Option<PathBuf>) -> Self {
         let databases = settings.get("databases").and_then(|count| count.parse().ok());
         Self {
             at_start: settings.clone(),
@@ -48,7 +48,7 @@ impl SharedSettings {
     }
 
     /// The value of one setting, as CONFIG GET writes it. Precondition: the setting exists.
-    pub fn get(&self, name: &str) -> String {
+    pub(crate) fn get(&self, name: &str) -> String {
         self.lock().get(name).expect("invariant: the node asks for settings that there are")
     }
 
@@ -56,13 +56,13 @@ impl SharedSettings {
         self.lock().amount_of(name)
     }
 
-    pub fn locks(&self) -> SharedKeys {
+    pub(crate) fn locks(&self) -> SharedKeys {
         self.lock().locks.clone()
     }
 
     /// The current credentials, followed by all others that another shard may expect: those that
     /// are or were configured, and those learned from ACL rules.
-    pub fn credentials(&self) -> Vec<Credentials> {
+    pub(crate) fn credentials(&self) -> Vec<Credentials> {
         let current = self.tunables();
         let mut all = vec![Credentials::of(&current)];
         let mut others = vec![Credentials::of(&Tunables { rotated_password: None, ..current })];
@@ -114,18 +114,18 @@ impl SharedSettings {
     }
 
     /// How many databases clients can select.
-    pub fn databases(&self) -> usize {
+    pub(crate) fn databases(&self) -> usize {
         self.databases.load(Ordering::Relaxed)
     }
 
     /// Name and value of each setting that matches a pattern.
-    pub fn matching(&self, patterns: &[&[u8]]) -> Vec<(String, String)> {
+    pub(crate) fn matching(&self, patterns: &[&[u8]]) -> Vec<(String, String)> {
         self.lock().matching(patterns)
     }
 
     /// Changes all of these settings or, on an error, none. Cluster-wide settings are only
     /// validated, and are returned for the caller to propose.
-    pub fn set_all<'a>(
+    pub(crate) fn set_all<'a>(
         &self,
         changes: &[(&'a str, &'a str)],
     ) -> Result<Vec<(&'a str, &'a str)>, SettingError> {
@@ -142,7 +142,7 @@ impl SharedSettings {
 
     /// Adopts the cluster-wide settings. Until the cluster has any, this node keeps its own, and
     /// proposes them if it becomes the leader.
-    pub fn adopt(&self, cluster: &settings::Settings) {
+    pub(crate) fn adopt(&self, cluster: &settings::Settings) {
         if !cluster.is_founded() {
             return;
         }
@@ -170,7 +170,7 @@ impl SharedSettings {
     }
 
     /// The settings that this node proposes to a cluster that has none yet.
-    pub fn brought(&self) -> Vec<(&'static str, String)> {
+    pub(crate) fn brought(&self) -> Vec<(&'static str, String)> {
         self.at_start.brought()
     }
 
@@ -190,12 +190,12 @@ impl SharedSettings {
     }
 
     /// The path of the configuration file; empty without one.
-    pub fn file(&self) -> String {
+    pub(crate) fn file(&self) -> String {
         self.file.as_ref().map_or(String::new(), |path| path.display().to_string())
     }
 
     /// Writes the current settings to the configuration file, and also the ACL users if given.
-    pub fn rewrite(&self, users: Option<&Acl>) -> Result<(), RewriteError> {
+    pub(crate) fn rewrite(&self, users: Option<&Acl>) -> Result<(), RewriteError> {
         let settings = self.lock().clone();
         let path = self.file.as_deref().ok_or(RewriteError::NoFile)?;
         config::rewrite(path, &settings, users)?;
@@ -231,21 +231,21 @@ impl SharedSettings {
 }
 
 /// One role's cached copy of the settings that can change at run time.
-pub struct Live {
+pub(crate) struct Live {
     shared: Arc<SharedSettings>,
     seen: u64,
     tunables: Tunables,
 }
 
 impl Live {
-    pub fn new(shared: Arc<SharedSettings>) -> Self {
+    pub(crate) fn new(shared: Arc<SharedSettings>) -> Self {
         let seen = shared.version.load(Ordering::Acquire);
         let tunables = shared.tunables();
         Self { shared, seen, tunables }
     }
 
     /// Picks up changes; returns whether there were any.
-    pub fn refresh(&mut self) -> bool {
+    pub(crate) fn refresh(&mut self) -> bool {
         let version = self.shared.version.load(Ordering::Acquire);
         let changed = version != self.seen;
         if changed {
@@ -255,12 +255,12 @@ impl Live {
         changed
     }
 
-    pub fn shared(&self) -> &SharedSettings {
+    pub(crate) fn shared(&self) -> &SharedSettings {
         &self.shared
     }
 
     /// A handle for another thread.
-    pub fn to_shared(&self) -> Arc<SharedSettings> {
+    pub(crate) fn to_shared(&self) -> Arc<SharedSettings> {
         Arc::clone(&self.shared)
     }
 }

@@ -10,16 +10,16 @@ const SMALL_BYTES_MAX: usize = 2 * BATCH_WRITTEN_BYTES_MAX;
 /// may overdraw it. The caller accounts for that debt.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Allowance {
-    pub bytes: usize,
+    pub(crate) bytes: usize,
     /// For small batches only, so that they need not wait until a large one has been paid off.
-    pub small_bytes: usize,
+    pub(crate) small_bytes: usize,
     /// The other batches never total more than this, even by overdrawing.
-    pub bytes_max: usize,
+    pub(crate) bytes_max: usize,
 }
 
 impl Allowance {
     /// The allowance that satisfies both.
-    pub fn min(self, other: Self) -> Self {
+    pub(crate) fn min(self, other: Self) -> Self {
         Self {
             bytes: self.bytes.min(other.bytes),
             small_bytes: (self.small_bytes.max(self.bytes)).min(other.small_bytes.max(other.bytes)),
@@ -39,7 +39,7 @@ pub(super) struct Limiter {
 }
 
 impl Limiter {
-    pub fn renew(&mut self, allowance: Allowance) {
+    pub(crate) fn renew(&mut self, allowance: Allowance) {
         self.left = allowance;
         if allowance.bytes > 0 {
             self.overdrawn.clear();
@@ -50,13 +50,13 @@ impl Limiter {
         }
     }
 
-    pub fn is_overdrawn(&self) -> bool {
+    pub(crate) fn is_overdrawn(&self) -> bool {
         !self.overdrawn.is_empty()
     }
 
     /// Charges a batch if it may be appended now, and returns whether it may.
     #[cold]
-    pub fn admit(&mut self, queue: (MemberId, Stream), bytes: usize) -> bool {
+    pub(crate) fn admit(&mut self, queue: (MemberId, Stream), bytes: usize) -> bool {
         let (left, is_small) = (&mut self.left, bytes <= SMALL_BYTES_MAX);
         if is_small && left.small_bytes > 0 {
             self.small_debt = bytes.saturating_sub(left.small_bytes);

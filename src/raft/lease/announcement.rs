@@ -12,19 +12,19 @@ const SCOPED_COUNT_MIN: u64 = 1 << 32;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Announcement {
     /// 0 if no lease can exist.
-    pub duration_ms: Millis,
-    pub is_leader_only: bool,
+    pub(crate) duration_ms: Millis,
+    pub(crate) is_leader_only: bool,
 }
 
 impl Announcement {
-    pub fn from_seq(seq: Seq) -> Self {
+    pub(crate) fn from_seq(seq: Seq) -> Self {
         Self {
             duration_ms: seq.0 & ((1 << DURATION_BITS) - 1),
             is_leader_only: means_leader_only(seq.0 >> DURATION_BITS),
         }
     }
 
-    pub fn seq_after(self, last: Seq) -> Seq {
+    pub(crate) fn seq_after(self, last: Seq) -> Seq {
         let least = if self.is_leader_only { SCOPED_COUNT_MIN } else { 0 };
         let count = ((last.0 >> DURATION_BITS) + 1).max(least);
         let count = count + u64::from(means_leader_only(count) != self.is_leader_only);

@@ -69,7 +69,7 @@ pub(super) struct Workload {
 impl Workload {
     /// Returns whether this member is occupied. That outlasts its cause, so that the next vitals
     /// report it.
-    pub fn update(&mut self, raft: &Raft, local: &Local, time: Time) -> bool {
+    pub(crate) fn update(&mut self, raft: &Raft, local: &Local, time: Time) -> bool {
         self.is_holding_back = raft.rear_guard.is_holding_back;
         self.committed.follow(raft.commit_index(), time);
         self.applied.follow(local.applied, time);
@@ -139,11 +139,11 @@ pub(super) struct Occupation {
     is_excused: bool,
     /// Its work and the leader's at the start of the comparison.
     baseline_ms: Option<(Millis, Millis)>,
-    pub is_busy: bool,
+    pub(crate) is_busy: bool,
 }
 
 impl Occupation {
-    pub fn extend(&mut self, time: Time) {
+    pub(crate) fn extend(&mut self, time: Time) {
         self.until_ms = time.now_ms + BEHIND_UNITS * time.unit_ms;
     }
 

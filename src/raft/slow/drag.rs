@@ -41,7 +41,7 @@ pub(super) struct Drag {
     /// a time says nothing about its speed.
     least_lag_ms: Option<Millis>,
     /// Why it was first found to be too slow, as a clause for the log.
-    pub verdict: Option<&'static str>,
+    pub(crate) verdict: Option<&'static str>,
     too_slow: Backoff,
 }
 
@@ -91,11 +91,11 @@ fn start_probation(backoff: &mut Backoff, time: Time) {
 }
 
 impl Drag {
-    pub fn is_late(&self, time: Time) -> bool {
+    pub(crate) fn is_late(&self, time: Time) -> bool {
         self.late.is_waiting(time.now_ms)
     }
 
-    pub fn is_too_slow(&self) -> bool {
+    pub(crate) fn is_too_slow(&self) -> bool {
         self.verdict.is_some()
     }
 

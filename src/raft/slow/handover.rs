@@ -43,7 +43,7 @@ pub(super) struct Succession {
     was_leader: bool,
     /// This member's configured priority. It reports none until it has passed its `trial`.
     priority: u64,
-    pub trial: Option<Trial>,
+    pub(crate) trial: Option<Trial>,
     leader_delayed: Debounce,
     probe: Backoff,
 }

@@ -18,7 +18,7 @@ mod timers;
 mod trial;
 mod vitals;
 
-pub use self::handover::{Handover, Reason};
+pub(crate) use self::handover::{Handover, Reason};
 pub(crate) use self::timers::Backoff;
 pub use self::vitals::{Load, Vitals};
 
@@ -84,7 +84,7 @@ pub struct Assessment {
     pub id: MemberId,
     pub applied: Index,
     /// For how long a majority has had entries applied that this member has not.
-    pub lag_ms: Millis,
+    pub(crate) lag_ms: Millis,
     pub is_behind: bool,
     /// Set if the member is slow, as opposed to healthy or silent.
     pub lacks: Option<Resource>,
@@ -270,7 +270,7 @@ impl Monitor {
     }
 
     /// On the leader, whether a member fell behind while it was running and connected.
-    pub fn is_too_slow(&self, id: MemberId) -> bool {
+    pub(crate) fn is_too_slow(&self, id: MemberId) -> bool {
         self.member(id).is_some_and(|it| it.drag.is_too_slow())
     }
 
@@ -278,7 +278,7 @@ impl Monitor {
         self.member(id)?.drag.verdict
     }
 
-    pub fn is_starved(&self, id: MemberId) -> bool {
+    pub(crate) fn is_starved(&self, id: MemberId) -> bool {
         self.member(id).is_some_and(|it| it.starved.is_on())
     }
 

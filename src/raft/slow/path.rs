@@ -22,13 +22,13 @@ const PROOF_UNITS: Millis = 25;
 #[derive(Debug, Default)]
 pub(super) struct Path {
     /// The moving average of the transit time from the member.
-    pub transit_micros: Option<i64>,
-    pub received_per_second: u64,
-    pub is_delayed: bool,
+    pub(crate) transit_micros: Option<i64>,
+    pub(crate) received_per_second: u64,
+    pub(crate) is_delayed: bool,
     /// It has at least a slight delay, as when it shares a bottleneck with a busier path.
-    pub has_queue: bool,
+    pub(crate) has_queue: bool,
     /// The size of the last probe from the member, or 0 if that was late.
-    pub passed_probe_bytes: u64,
+    pub(crate) passed_probe_bytes: u64,
     round_trip_micros: u64,
     /// The shortest round trip. It rises by a millisecond in ten seconds, since routes change.
     usual_micros: Option<u64>,
@@ -38,7 +38,13 @@ pub(super) struct Path {
 }
 
 impl Path {
-    pub fn on_vitals(&mut self, vitals: &Vitals, arrived_ms: Millis, bytes: u64, time: Time) {
+    pub(crate) fn on_vitals(
+        &mut self,
+        vitals: &Vitals,
+        arrived_ms: Millis,
+        bytes: u64,
+        time: Time,
+    ) {
         let transit = (arrived_ms as i64 - vitals.sent_ms as i64) * 1000;
         let average = self.transit_micros.get_or_insert(transit);
         if vitals.probe_bytes == 0 {
@@ -62,7 +68,7 @@ impl Path {
     }
 
     /// Delay that the load at either end can explain is not the path's.
-    pub fn tick(&mut self, theirs: Option<&Vitals>, own: Load, time: Time) {
+    pub(crate) fn tick(&mut self, theirs: Option<&Vitals>, own: Load, time: Time) {
         self.usual_micros = self.usual_micros.map(|it| it + time.step_ms / 10);
         let delay_ms = self.delay_ms();
         let idle = theirs.map(|it| it.load).filter(|it| !it.is_busy() && !own.is_busy());
@@ -73,7 +79,7 @@ impl Path {
             (delay_ms > limit_ms, delay_ms > limit_ms / QUEUE_SHARE);
     }
 
-    pub fn usual_ms(&self) -> Millis {
+    pub(crate) fn usual_ms(&self) -> Millis {
         self.usual_micros.unwrap_or(0) / 1000
     }
 
@@ -82,7 +88,7 @@ impl Path {
     }
 
     /// A probe tests one direction. A queue shows that its sender has the bottleneck in the other.
-    pub fn is_proven(&self, time: Time) -> bool {
+    pub(crate) fn is_proven(&self, time: Time) -> bool {
         time.now_ms < self.proven_until_ms
             && self.delay_ms() <= time.unit_ms / DELAY_SHARE / QUEUE_SHARE
     }

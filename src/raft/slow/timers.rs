@@ -5,15 +5,15 @@ use crate::numbers::Millis;
 /// The time that this member has been running. A pause counts as at most one unit.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Time {
-    pub now_ms: Millis,
+    pub(crate) now_ms: Millis,
     /// The time since the previous tick.
-    pub step_ms: Millis,
-    pub unit_ms: Millis,
+    pub(crate) step_ms: Millis,
+    pub(crate) unit_ms: Millis,
     monotonic_ms: Millis,
 }
 
 impl Time {
-    pub fn advance(&mut self, monotonic_ms: Millis, unit_ms: Millis) {
+    pub(crate) fn advance(&mut self, monotonic_ms: Millis, unit_ms: Millis) {
         let step_ms = monotonic_ms.saturating_sub(self.monotonic_ms).min(unit_ms);
         *self = Self { now_ms: self.now_ms + step_ms, step_ms, unit_ms, monotonic_ms };
     }
@@ -27,7 +27,7 @@ pub(super) struct Debounce {
 }
 
 impl Debounce {
-    pub fn update(&mut self, holds: bool, time: Time, units: Millis) {
+    pub(crate) fn update(&mut self, holds: bool, time: Time, units: Millis) {
         let limit_ms = units * time.unit_ms;
         self.held_ms = match holds {
             true => limit_ms.min(self.held_ms + time.step_ms),
@@ -36,7 +36,7 @@ impl Debounce {
         self.is_on = self.held_ms == limit_ms || self.is_on && self.held_ms > 0;
     }
 
-    pub fn is_on(self) -> bool {
+    pub(crate) fn is_on(self) -> bool {
         self.is_on
     }
 }
@@ -50,7 +50,7 @@ pub(crate) struct Backoff {
 
 impl Backoff {
     /// Starts a period, or restarts the current one.
-    pub fn start(&mut self, now_ms: Millis, first_ms: Millis, longest_ms: Millis) {
+    pub(crate) fn start(&mut self, now_ms: Millis, first_ms: Millis, longest_ms: Millis) {
         if now_ms > self.until_ms + longest_ms {
             self.period_ms = first_ms;
         } else if !self.is_waiting(now_ms) {
@@ -59,7 +59,7 @@ impl Backoff {
         self.until_ms = now_ms + self.period_ms;
     }
 
-    pub fn is_waiting(self, now_ms: Millis) -> bool {
+    pub(crate) fn is_waiting(self, now_ms: Millis) -> bool {
         now_ms < self.until_ms
     }
 }

@@ -31,7 +31,7 @@ pub(super) enum Step {
 impl Trial {
     /// `per_second` is what the leader sends to all members, and `confirmed` is the size of the
     /// last probe if that has reached it in time.
-    pub fn advance(&mut self, per_second: u64, confirmed: u64, time: Time) -> Step {
+    pub(crate) fn advance(&mut self, per_second: u64, confirmed: u64, time: Time) -> Step {
         let goal = (per_second.saturating_mul(2 * time.unit_ms / PROBE_SHARE) / 1000)
             .clamp(1, PROBE_BYTES_MAX);
         let bytes = match self

@@ -25,7 +25,7 @@ pub struct Load {
 }
 
 impl Load {
-    pub fn is_starved(self) -> bool {
+    pub(crate) fn is_starved(self) -> bool {
         self.stalled_percent >= 40 && self.running_percent <= 25
     }
 
@@ -104,7 +104,7 @@ impl Vitals {
         words.into_iter().chain(optional).flat_map(u64::to_le_bytes).collect()
     }
 
-    pub fn decode(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let sent = bytes.as_chunks().0;
         let words: [u64; 21] =
             std::array::from_fn(|at| sent.get(at).copied().map_or(0, u64::from_le_bytes));

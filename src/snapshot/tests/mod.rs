@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 
+use super::format::CHUNK_BYTES;
 use super::format::{ENGINE_SEQUENCE, archive};
 use super::*;
 use crate::base::limits::WATCHED_BYTES_MAX;

@@ -16,7 +16,7 @@ thread_local! {
 
 /// The requested sizes of all live blocks.
 #[inline]
-pub fn live_bytes() -> u64 {
+pub(crate) fn live_bytes() -> u64 {
     TOTAL.load(Relaxed).max(0) as u64
 }
 
@@ -38,6 +38,6 @@ pub(super) fn subtract(bytes: usize) {
 
 /// A thread must call this before it exits, or its balance is lost.
 #[cold]
-pub fn publish() {
+pub(crate) fn publish() {
     TOTAL.fetch_add(UNPUBLISHED.take(), Relaxed);
 }

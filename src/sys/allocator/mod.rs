@@ -13,13 +13,13 @@ use std::ptr;
 use libmimalloc_sys::{mi_good_size, mi_malloc, mi_realloc, mi_zalloc};
 use mimalloc::MiMalloc;
 
-pub use live::live_bytes;
+pub(crate) use live::live_bytes;
 use pages::UNCOUNTED_BYTES_MAX;
-pub use pages::{CLASS_BYTES_MAX, SparsePages};
+pub(crate) use pages::{CLASS_BYTES_MAX, SparsePages};
 
 /// An allocator event, with the block's size in bytes. Blocks of up to 56 KiB cause none.
 #[derive(Clone, Copy, Debug)]
-pub enum LargeBlock {
+pub(crate) enum LargeBlock {
     WillAllocate(usize),
     Freed(usize),
 }
@@ -61,7 +61,7 @@ fn is_aligned_anyway(size: usize, align: usize) -> bool {
 }
 
 /// The size of the block that mimalloc uses for `bytes`.
-pub fn class_of(bytes: usize) -> usize {
+pub(crate) fn class_of(bytes: usize) -> usize {
     // SAFETY: mi_good_size only computes a number.
     unsafe { mi_good_size(bytes) }
 }

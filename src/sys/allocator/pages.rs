@@ -26,7 +26,7 @@ pub(super) const UNCOUNTED_BYTES_MAX: usize = 56 << 10;
 const MEDIUM_BYTES_MAX: usize = 80 << 10;
 
 /// The largest size class. Larger blocks have pages of their own.
-pub const CLASS_BYTES_MAX: usize = 512 << 10;
+pub(crate) const CLASS_BYTES_MAX: usize = 512 << 10;
 
 /// Pages of 512 KiB. Any free block is a hole.
 static MEDIUM: Counters<19, { 1 << 20 }, 15> = Counters::new();
@@ -88,7 +88,7 @@ pub(super) fn count(address: usize, bytes: usize, sign: i32) {
 
 /// The pages to empty, as seen from the thread that made the survey.
 #[derive(Debug, Default)]
-pub struct SparsePages {
+pub(crate) struct SparsePages {
     /// The address ranges of pages with small blocks, sorted.
     small: Vec<Range<usize>>,
     reclaimable_bytes: usize,
@@ -101,7 +101,7 @@ impl SparsePages {
     /// first pages that can hold all blocks of the class are kept, and the rest are to be emptied.
     /// Each moved block then fills a hole that would otherwise stay, so one sweep is enough, and it
     /// copies no more than it frees.
-    pub fn survey() -> Self {
+    pub(crate) fn survey() -> Self {
         let mut small = Vec::new();
         for class in own_pages().chunk_by(|one, next| one.block_size == next.block_size) {
             let mut unplaced: usize = class.iter().map(|page| page.used * page.block_size).sum();
@@ -119,12 +119,12 @@ impl SparsePages {
 
     /// How much memory would be freed if every block could be moved. Includes parts of pages that
     /// have never been touched, and so are not resident.
-    pub fn reclaimable_bytes(&self) -> usize {
+    pub(crate) fn reclaimable_bytes(&self) -> usize {
         self.reclaimable_bytes
     }
 
     /// Whether the block of `bytes` that contains `address` should be moved.
-    pub fn contains(&self, address: usize, bytes: usize) -> bool {
+    pub(crate) fn contains(&self, address: usize, bytes: usize) -> bool {
         if bytes > MEDIUM_BYTES_MAX {
             LARGE.is_sparse(address)
         } else if bytes > UNCOUNTED_BYTES_MAX {

@@ -15,7 +15,7 @@ use super::{arena, contain, mayfly_check};
 /// A Lua value passed to or from the engine. A table's token is followed by the tokens of its
 /// contents.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Token<'a> {
+pub(crate) enum Token<'a> {
     Nil,
     Boolean(bool),
     Number(f64),
@@ -33,7 +33,7 @@ pub enum Token<'a> {
 }
 
 impl<'a> Token<'a> {
-    pub fn text(&self) -> Option<&'a [u8]> {
+    pub(crate) fn text(&self) -> Option<&'a [u8]> {
         match self {
             Self::Text(text) => Some(text),
             _ => None,
@@ -45,7 +45,7 @@ impl<'a> Token<'a> {
 const DEEP: c_int = 150;
 
 /// The host side of a script: provides the functions that it calls and consumes its result.
-pub trait Service {
+pub(crate) trait Service {
     /// Runs the function with this number, after which [`Service::next`] yields the tokens of its
     /// result. Returns whether to raise the result as an error. `is_deep` is true if the running
     /// coroutine's call stack is deeper than [`DEEP`].
@@ -63,7 +63,7 @@ pub trait Service {
 
 /// How a script finished.
 #[derive(Debug)]
-pub enum End {
+pub(crate) enum End {
     /// The service consumed the whole result.
     Taken,
     /// The result as a Lua value, because the service rejected it, it is neither a scalar nor an
@@ -79,7 +79,7 @@ pub enum End {
 /// per value, which takes several times as long as a small script. The bridge reads values directly
 /// from the Lua stack instead.
 #[derive(Debug)]
-pub struct Bridge(Function);
+pub(crate) struct Bridge(Function);
 
 /// The running script's service. It is stored in a userdata that the bridge's functions have as an
 /// upvalue.
@@ -90,7 +90,7 @@ const TAKEN_DEPTH_MAX: u32 = 8;
 
 impl Bridge {
     /// Installs the bridge in a Lua state and returns it along with its functions `0..COUNT`.
-    pub fn new<const COUNT: usize>(lua: &Lua) -> mlua::Result<(Self, [Function; COUNT])> {
+    pub(crate) fn new<const COUNT: usize>(lua: &Lua) -> mlua::Result<(Self, [Function; COUNT])> {
         // SAFETY: the closure leaves exactly one value, a function, on the stack. It can raise only
         // memory errors, and owns nothing when it does. The userdata is initialized before it is
         // read, has no destructor, and lives as long as the functions do.
@@ -120,7 +120,7 @@ impl Bridge {
 
     /// Calls `start` with `script` and the lists, routing the bridge's functions to `service`. Lua
     /// may allocate up to `allotment` bytes during the call, and errors go to `handler`.
-    pub fn run(
+    pub(crate) fn run(
         &self,
         lua: &Lua,
         service: &mut dyn Service,

@@ -69,7 +69,7 @@ unsafe extern "C" {
 
 /// A Lua value that lasts for the call `'a`.
 #[derive(Clone, Copy)]
-pub enum Value<'a> {
+pub(crate) enum Value<'a> {
     Nil,
     /// The light userdata with a null pointer.
     Null,
@@ -84,11 +84,11 @@ pub enum Value<'a> {
 }
 
 impl Value<'_> {
-    pub fn is_nil(&self) -> bool {
+    pub(crate) fn is_nil(&self) -> bool {
         matches!(self, Self::Nil)
     }
 
-    pub fn type_name(&self) -> &'static str {
+    pub(crate) fn type_name(&self) -> &'static str {
         match self {
             Self::Nil => "nil",
             Self::Boolean(_) => "boolean",
@@ -143,11 +143,11 @@ impl Tagged {
 
 /// A Lua string.
 #[derive(Clone, Copy)]
-pub struct Text<'a>(Object, PhantomData<&'a ()>);
+pub(crate) struct Text<'a>(Object, PhantomData<&'a ()>);
 
 impl Text<'_> {
     /// Converts the string as Lua's arithmetic does.
-    pub fn to_number(self) -> Option<f64> {
+    pub(crate) fn to_number(self) -> Option<f64> {
         let mut number = 0.0;
         // SAFETY: the string is alive.
         (unsafe { mayfly_string_to_number(self.0, &mut number) } != 0).then_some(number)
@@ -167,30 +167,30 @@ impl AsRef<[u8]> for Text<'_> {
 
 /// A Lua table, which is read without its metamethods.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub struct Table<'a>(Object, PhantomData<&'a ()>);
+pub(crate) struct Table<'a>(Object, PhantomData<&'a ()>);
 
 impl<'a> Table<'a> {
     #[inline(always)]
-    pub fn get(self, key: Value<'a>) -> Value<'a> {
+    pub(crate) fn get(self, key: Value<'a>) -> Value<'a> {
         // SAFETY: the table and the key are alive. A missing key yields a pointer to a nil.
         unsafe { (*mayfly_table_get(self.0, &Tagged::new(key))).read() }
     }
 
     /// Lua's `#`.
-    pub fn length(self) -> usize {
+    pub(crate) fn length(self) -> usize {
         // SAFETY: the table is alive.
         unsafe { mayfly_table_len(self.0) }
     }
 
     #[inline]
-    pub fn metatable(self) -> Option<Self> {
+    pub(crate) fn metatable(self) -> Option<Self> {
         // SAFETY: the table is alive.
         unsafe { mayfly_table_metatable(self.0) }.map(|table| Self(table, PhantomData))
     }
 
     /// The keys and values in the order of their slots.
     #[inline]
-    pub fn pairs(self) -> impl Iterator<Item = (Value<'a>, Value<'a>)> {
+    pub(crate) fn pairs(self) -> impl Iterator<Item = (Value<'a>, Value<'a>)> {
         let mut slot = 0;
         iter::from_fn(
             #[inline(always)]
@@ -212,13 +212,13 @@ const PENDING_MAX: usize = 256;
 
 /// Builds nested tables. It delays their pairs, so that most tables are created at their final size
 /// and never rehashed.
-pub struct Builder<'a> {
+pub(crate) struct Builder<'a> {
     frame: &'a Frame<'a>,
     pending: Vec<[Tagged; 2]>,
 }
 
 /// An unfinished table. Only the innermost one can be added to or finished.
-pub struct Draft<'a> {
+pub(crate) struct Draft<'a> {
     table: Option<Object>,
     metatable: Option<Table<'a>>,
     /// Where its pairs start in [`Builder::pending`].
@@ -227,19 +227,19 @@ pub struct Draft<'a> {
 
 impl<'a> Builder<'a> {
     #[inline]
-    pub fn new(frame: &'a Frame<'a>) -> Self {
+    pub(crate) fn new(frame: &'a Frame<'a>) -> Self {
         Self { frame, pending: Vec::new() }
     }
 
     #[inline]
-    pub fn begin(&mut self, metatable: Option<Table<'a>>) -> Draft<'a> {
+    pub(crate) fn begin(&mut self, metatable: Option<Table<'a>>) -> Draft<'a> {
         self.pending.reserve(32);
         Draft { table: None, metatable, start: self.pending.len() }
     }
 
     /// A key that is nil or NaN makes this or a later step fail.
     #[inline(always)]
-    pub fn set(
+    pub(crate) fn set(
         &mut self,
         draft: &mut Draft<'a>,
         key: Value<'a>,
@@ -253,7 +253,7 @@ impl<'a> Builder<'a> {
     }
 
     #[inline]
-    pub fn finish(&mut self, draft: Draft<'a>) -> Result<Table<'a>, Exceeded> {
+    pub(crate) fn finish(&mut self, draft: Draft<'a>) -> Result<Table<'a>, Exceeded> {
         Ok(Table(self.flush(&draft)?, PhantomData))
     }
 
@@ -270,17 +270,17 @@ impl<'a> Builder<'a> {
 }
 
 /// The script has run out of memory or of its work budget.
-pub struct Exceeded;
+pub(crate) struct Exceeded;
 
 /// How a function fails.
-pub enum Raise<'a> {
+pub(crate) enum Raise<'a> {
     Message(Text<'a>),
     /// Lua's memory error, which calls no error handler.
     Exceeded,
 }
 
 /// The stack frame of a running call: its arguments, followed by its results.
-pub struct Frame<'a> {
+pub(crate) struct Frame<'a> {
     state: *mut lua_State,
     context: &'a Context,
     count: usize,
@@ -290,13 +290,13 @@ pub struct Frame<'a> {
 impl<'a> Frame<'a> {
     /// The number of arguments.
     #[inline]
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.count
     }
 
     /// Argument `number`, counted from 1, or nil if it is missing.
     #[inline(always)]
-    pub fn argument(&self, number: usize) -> Value<'a> {
+    pub(crate) fn argument(&self, number: usize) -> Value<'a> {
         if !(1..=self.count).contains(&number) {
             return Value::Nil;
         }
@@ -306,7 +306,7 @@ impl<'a> Frame<'a> {
 
     /// Appends a result.
     #[inline(always)]
-    pub fn push(&self, value: Value<'a>) -> Result<(), Exceeded> {
+    pub(crate) fn push(&self, value: Value<'a>) -> Result<(), Exceeded> {
         // SAFETY: the value is alive, and the stack grows if necessary.
         if unsafe { mayfly_push(self.state, &Tagged::new(value)) } == 0 {
             return Err(Exceeded);
@@ -316,7 +316,7 @@ impl<'a> Frame<'a> {
     }
 
     /// Inserts a result before all others.
-    pub fn push_first(&self, value: Value<'a>) -> Result<(), Exceeded> {
+    pub(crate) fn push_first(&self, value: Value<'a>) -> Result<(), Exceeded> {
         self.push(value)?;
         // SAFETY: there is at least one result, so the index is valid.
         unsafe { ffi::lua_insert(self.state, self.count as c_int + 1) };
@@ -324,27 +324,27 @@ impl<'a> Frame<'a> {
     }
 
     #[inline]
-    pub fn create_string(&self, bytes: &[u8]) -> Result<Text<'a>, Exceeded> {
+    pub(crate) fn create_string(&self, bytes: &[u8]) -> Result<Text<'a>, Exceeded> {
         // SAFETY: the bytes are copied.
         let text = unsafe { mayfly_create_string(self.state, bytes.as_ptr(), bytes.len()) };
         text.map(|text| Text(text, PhantomData)).ok_or(Exceeded)
     }
 
-    pub fn registry(&self) -> Table<'a> {
+    pub(crate) fn registry(&self) -> Table<'a> {
         // SAFETY: the state is alive.
         Table(unsafe { mayfly_registry(self.state) }, PhantomData)
     }
 
     /// Like [`super::spend`].
     #[inline]
-    pub fn spend(&self, units: usize) -> Result<(), Exceeded> {
+    pub(crate) fn spend(&self, units: usize) -> Result<(), Exceeded> {
         let left = self.context.left.get() - units as i64;
         self.context.left.set(left);
         if left < 0 { Err(Exceeded) } else { Ok(()) }
     }
 
     /// The chunk name and line of the caller, if it is a Lua function.
-    pub fn caller(&self) -> Option<(String, c_int)> {
+    pub(crate) fn caller(&self) -> Option<(String, c_int)> {
         let caller = self.inspect(1, c"Sl").filter(|caller| caller.currentline > 0)?;
         // SAFETY: Lua has written a C string.
         let source = unsafe { CStr::from_ptr(caller.short_src.as_ptr()) };
@@ -352,7 +352,7 @@ impl<'a> Frame<'a> {
     }
 
     /// The name under which the function was called.
-    pub fn name(&self) -> Option<String> {
+    pub(crate) fn name(&self) -> Option<String> {
         let called = self.inspect(0, c"n").filter(|called| !called.name.is_null())?;
         // SAFETY: the name is a C string that lives as long as the caller.
         Some(unsafe { CStr::from_ptr(called.name) }.to_string_lossy().into_owned())
@@ -371,7 +371,7 @@ impl<'a> Frame<'a> {
 
 /// Creates a Lua function. Its body must use the Lua state only through the frame: a collection
 /// started through [`mlua`] would not see the values that the body has created.
-pub fn function<F>(lua: &Lua, body: F) -> mlua::Result<Function>
+pub(crate) fn function<F>(lua: &Lua, body: F) -> mlua::Result<Function>
 where
     F: for<'a> Fn(&'a Frame<'a>) -> Result<(), Raise<'a>> + Send + Sync + 'static,
 {

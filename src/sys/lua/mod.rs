@@ -20,7 +20,7 @@ use mlua::ffi::{self, lua_State};
 use mlua::{Function, Lua, Value};
 use rapidhash::v3::{RapidSecrets, rapidhash_v3, rapidhash_v3_inline};
 
-pub use bridge::{Bridge, End, Service, Token};
+pub(crate) use bridge::{Bridge, End, Service, Token};
 
 /// `struct mayfly_context` in `mayfly.h`.
 #[repr(C)]
@@ -45,7 +45,7 @@ unsafe extern "C-unwind" {
     safe fn mayfly_context() -> *const Context;
     /// Turns on `Context::models_cache` for the rest of a script.
     #[link_name = "mayfly_model_cache"]
-    pub safe fn model_cache();
+    pub(crate) safe fn model_cache();
     fn mayfly_recycle_ids(state: *mut lua_State);
     fn mayfly_restore_frozen(state: *mut lua_State);
     fn mayfly_collect_young(state: *mut lua_State);
@@ -72,14 +72,14 @@ const STALE_IDS_MAX: u32 = 1 << 16;
 
 /// The part of the context that belongs to a Lua state and outlives a script.
 #[derive(Debug, Default)]
-pub struct Meter {
+pub(crate) struct Meter {
     permanent_ids: u32,
     last_id: u32,
 }
 
 impl Meter {
     /// Starts the setup or a script. Work is unlimited until the first [`grant`].
-    pub fn begin(&self) {
+    pub(crate) fn begin(&self) {
         GRANTED.set(i64::MAX);
         with_context(|context| {
             // A second panic may have prevented `end` from taking the first one.
@@ -96,13 +96,13 @@ impl Meter {
     }
 
     /// Finishes setting up the Lua state. The ids assigned so far stay valid for all scripts.
-    pub fn end_setup(&mut self) {
+    pub(crate) fn end_setup(&mut self) {
         self.suspend();
         self.permanent_ids = self.last_id;
     }
 
     /// Ends a script, restores frozen objects, and resumes a callback's panic if there was one.
-    pub fn end(&mut self, lua: &Lua) {
+    pub(crate) fn end(&mut self, lua: &Lua) {
         let may_have_panicked = is_exhausted();
         if with_context(|context| !context.undo.get().is_null()) {
             // SAFETY: the state is locked and alive. It has written the log since `begin`, and a
@@ -129,7 +129,7 @@ impl Meter {
 }
 
 /// Sets a script's remaining work budget, unless it is already exhausted.
-pub fn grant(units: u64) {
+pub(crate) fn grant(units: u64) {
     with_context(|context| {
         if context.left.get() >= 0 {
             context.left.set(i64::try_from(units).unwrap_or(i64::MAX));
@@ -139,36 +139,36 @@ pub fn grant(units: u64) {
 }
 
 /// The work that a script has done since the last [`grant`].
-pub fn spent() -> u64 {
+pub(crate) fn spent() -> u64 {
     with_context(|context| GRANTED.get().abs_diff(context.left.get()))
 }
 
 /// Charges host work to the running script, in units of one VM instruction.
-pub fn count(units: usize) {
+pub(crate) fn count(units: usize) {
     with_context(|context| context.left.set(context.left.get() - units as i64));
 }
 
 /// Like [`count`], but fails once the budget is exhausted, for use in loops. The caller must
 /// propagate the error.
-pub fn spend(units: usize) -> mlua::Result<()> {
+pub(crate) fn spend(units: usize) -> mlua::Result<()> {
     count(units);
     if is_exhausted() { Err(mlua::Error::MemoryError(String::new())) } else { Ok(()) }
 }
 
-pub fn is_exhausted() -> bool {
+pub(crate) fn is_exhausted() -> bool {
     with_context(|context| context.left.get() < 0)
 }
 
 /// Unwinds a script without running any of its error handlers. Returns whether its budget was
 /// already exhausted.
-pub fn interrupt() -> bool {
+pub(crate) fn interrupt() -> bool {
     with_context(|context| context.left.replace(-1) < 0)
 }
 
 /// Runs a callback from Lua and catches any panic. A panic interrupts the script at every level,
 /// and [`Meter::end`] resumes it once no C frames are left on the stack.
 #[inline(always)]
-pub fn contain<T>(callback: impl FnOnce() -> T) -> Option<T> {
+pub(crate) fn contain<T>(callback: impl FnOnce() -> T) -> Option<T> {
     let keep = |payload| {
         PANIC.set(PANIC.take().or(Some(payload)));
         with_context(|context| context.left.set(-1));
@@ -178,7 +178,7 @@ pub fn contain<T>(callback: impl FnOnce() -> T) -> Option<T> {
 
 /// Creates an error handler. mlua resumes a panic when it converts one to a value, and Lua would
 /// replace that second error with "error in error handling".
-pub fn error_handler<R: mlua::IntoLua>(
+pub(crate) fn error_handler<R: mlua::IntoLua>(
     lua: &Lua,
     handle: impl Fn(&Lua, Value) -> mlua::Result<R> + Send + 'static,
 ) -> mlua::Result<Function> {

@@ -18,25 +18,25 @@ use crate::numbers::Millis;
 use crate::shard::{Claim, SLOT_COUNT, SlotSet};
 
 /// Slots move in this many equal ranges.
-pub const RANGES: usize = 4;
-pub const INTERVAL_MS: Millis = 900_000;
+pub(crate) const RANGES: usize = 4;
+pub(crate) const INTERVAL_MS: Millis = 900_000;
 
 /// The kinds of keys, and their databases. Each range also has a whole database, numbered from
 /// `WHOLE` on. The others are spread.
-pub const ORDERS: usize = 0;
+pub(crate) const ORDERS: usize = 0;
 /// It may be evicted, unlike the others.
-pub const CACHE: usize = 1;
+pub(crate) const CACHE: usize = 1;
 /// These have a TTL.
-pub const SESSIONS: usize = 2;
-pub const QUEUE: usize = 3;
-pub const WHOLE: usize = 4;
+pub(crate) const SESSIONS: usize = 2;
+pub(crate) const QUEUE: usize = 3;
+pub(crate) const WHOLE: usize = 4;
 /// Cached values with a TTL in the database of the orders.
-pub const FRAGMENTS: usize = 5;
+pub(crate) const FRAGMENTS: usize = 5;
 
-pub type Keys = [u64; 6];
+pub(crate) type Keys = [u64; 6];
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Range {
+pub(crate) struct Range {
     changed_ms: Millis,
     keys: Keys,
 }
@@ -52,24 +52,24 @@ struct Shard {
 }
 
 #[derive(Default)]
-pub struct World {
-    pub now_ms: Millis,
+pub(crate) struct World {
+    pub(crate) now_ms: Millis,
     /// The id of the sharded cluster.
     started_ms: Millis,
     shards: Vec<Shard>,
-    pub owners: [usize; RANGES],
+    pub(crate) owners: [usize; RANGES],
     epochs: [u64; RANGES],
     data: [Range; RANGES],
     has_shard_folders: bool,
     /// Its backups are like those from before version 0.8.
-    pub lacks_records: bool,
-    pub folders: [Vec<File>; 3 * RANGES],
+    pub(crate) lacks_records: bool,
+    pub(crate) folders: [Vec<File>; 3 * RANGES],
     /// The shard whose backups fail.
-    pub full_disk: Option<usize>,
+    pub(crate) full_disk: Option<usize>,
     /// What each file really holds, by its stamp.
     contents: BTreeMap<u64, [Range; RANGES]>,
     /// The seed and the steps so far.
-    pub story: String,
+    pub(crate) story: String,
 }
 
 fn slots(range: usize) -> SlotSet {
@@ -86,7 +86,7 @@ fn keys_in(file: &File, database: usize) -> u64 {
 }
 
 impl World {
-    pub fn new(seed: u64, has_shard_folders: bool) -> Self {
+    pub(crate) fn new(seed: u64, has_shard_folders: bool) -> Self {
         let mut world =
             Self { story: format!("seed {seed}"), has_shard_folders, ..Self::default() };
         world.start_empty(1);
@@ -94,7 +94,7 @@ impl World {
     }
 
     /// Starts this many shards without `--load`.
-    pub fn start_empty(&mut self, count: usize) {
+    pub(crate) fn start_empty(&mut self, count: usize) {
         self.started_ms = self.tick();
         self.shards =
             (0..count).map(|_| Shard { created_ms: self.tick(), ..Shard::default() }).collect();
@@ -102,11 +102,11 @@ impl World {
         self.write(|keys| *keys = Keys::default());
     }
 
-    pub fn shard_count(&self) -> usize {
+    pub(crate) fn shard_count(&self) -> usize {
         self.shards.len()
     }
 
-    pub fn write(&mut self, mut change: impl FnMut(&mut Keys)) {
+    pub(crate) fn write(&mut self, mut change: impl FnMut(&mut Keys)) {
         let now_ms = self.tick();
         for range in &mut self.data {
             range.changed_ms = now_ms;
@@ -123,7 +123,7 @@ impl World {
     }
 
     /// FLUSHDB of the database with this kind of keys, or else FLUSHALL.
-    pub fn flush(&mut self, kind: Option<usize>) {
+    pub(crate) fn flush(&mut self, kind: Option<usize>) {
         let is_flushed = |other: usize| kind.is_none_or(|it| it == other);
         for shard in 0..self.shards.len() {
             let time_ms = self.tick();
@@ -143,7 +143,7 @@ impl World {
         });
     }
 
-    pub fn add_shard(&mut self) {
+    pub(crate) fn add_shard(&mut self) {
         let (count, created_ms) = (self.shards.len(), self.tick());
         if let Some(range) = (0..RANGES).find(|it| count < RANGES && self.can_move(*it)) {
             self.shards.push(Shard { created_ms, ..Shard::default() });
@@ -155,7 +155,7 @@ impl World {
         self.ranges(self.owners[range]).len() > 1
     }
 
-    pub fn move_range(&mut self, range: usize, shard: usize) {
+    pub(crate) fn move_range(&mut self, range: usize, shard: usize) {
         if self.can_move(range) {
             self.owners[range] = shard;
             self.epochs[range] = self.epochs.iter().max().unwrap() + 1;
@@ -186,7 +186,7 @@ impl World {
         self.now_ms
     }
 
-    pub fn note(&mut self, step: &str) {
+    pub(crate) fn note(&mut self, step: &str) {
         self.story += &format!(", {step}");
     }
 
@@ -236,7 +236,7 @@ impl World {
         spread.into_iter().chain(whole).filter(|it| it.keys > 0).collect()
     }
 
-    pub fn back_up(&mut self, machine: usize, mark: Mark) {
+    pub(crate) fn back_up(&mut self, machine: usize, mark: Mark) {
         for shard in 0..self.shards.len() {
             if self.full_disk == Some(shard) || self.ranges(shard).is_empty() {
                 continue;
@@ -293,12 +293,12 @@ impl World {
     }
 
     /// What `mayfly restore` without `--at` prints on a machine.
-    pub fn restore_advice(&self, machine: usize) -> Vec<Undo> {
+    pub(crate) fn restore_advice(&self, machine: usize) -> Vec<Undo> {
         Mistakes::among(&self.files_on(machine, u64::MAX).files).undos(None)
     }
 
     /// What `mayfly restore --at` brings back.
-    pub fn restored(&self, machine: usize, until: u64) -> [Option<Range>; RANGES] {
+    pub(crate) fn restored(&self, machine: usize, until: u64) -> [Option<Range>; RANGES] {
         let inventory = self.files_on(machine, until);
         let files = match inventory.plan(&Choice::Newest) {
             Plan::Load(load) | Plan::Wait(Obstacle::Incomplete(load)) => load.files,
@@ -311,7 +311,7 @@ impl World {
     }
 
     /// What the files that a cold start's warnings name bring back, in the printed order.
-    pub fn named_by_warnings(&self) -> [Vec<Range>; RANGES] {
+    pub(crate) fn named_by_warnings(&self) -> [Vec<Range>; RANGES] {
         let mut named = <[Vec<Range>; RANGES]>::default();
         for published in (0..self.shards.len()).map(|it| self.published(it)) {
             let Plan::Load(load) = plan(&sites(&published), &Choice::Newest) else { continue };
@@ -340,7 +340,7 @@ impl World {
         }
     }
 
-    pub fn is_ok(&self, shard: usize) -> bool {
+    pub(crate) fn is_ok(&self, shard: usize) -> bool {
         risk(&plan(&sites(&self.published(shard)), &Choice::Newest), &self.facts(shard)).is_none()
     }
 
@@ -350,7 +350,7 @@ impl World {
     }
 
     /// Follows the advice for a running shard until it is OK.
-    pub fn heed_warnings(&mut self, shard: usize) {
+    pub(crate) fn heed_warnings(&mut self, shard: usize) {
         for _ in 0..20 {
             let published = self.published(shard);
             match risk(&plan(&sites(&published), &Choice::Newest), &self.facts(shard)) {
@@ -416,7 +416,7 @@ impl World {
     }
 
     /// Restarts all nodes. Returns whether any has waited or warned.
-    pub fn cold_start(&mut self) -> bool {
+    pub(crate) fn cold_start(&mut self) -> bool {
         let shards = 0..self.shards.len();
         let promised = |it: usize| self.shards[it].saved_ms.filter(|_| self.is_ok(it));
         let mut promises = Vec::from_iter(shards.clone().map(promised));

@@ -16,25 +16,25 @@ const PIECE_SHARE: u64 = 4;
 
 /// The data of the shards that have reported it.
 #[derive(Default)]
-pub struct Usage {
+pub(crate) struct Usage {
     slots: BTreeMap<u16, SlotSize>,
     shards: BTreeMap<String, (u64, Eviction)>,
 }
 
 /// A target after a plan has run, in bytes.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Forecast {
-    pub capacity: u64,
+pub(crate) struct Forecast {
+    pub(crate) capacity: u64,
     /// Its data, if it evicted nothing.
-    pub data: u64,
+    pub(crate) data: u64,
     /// What it must hold at one time. It refuses slots if that exceeds its capacity.
-    pub needed: u64,
+    pub(crate) needed: u64,
     /// The most data for one migration.
-    pub piece: u64,
+    pub(crate) piece: u64,
 }
 
 impl Usage {
-    pub fn add(&mut self, shard: &str, step: &Sizes) {
+    pub(crate) fn add(&mut self, shard: &str, step: &Sizes) {
         self.set_capacity(shard, step.capacity, step.eviction);
         for (slot, found) in &step.slots {
             let size = self.slots.entry(*slot).or_default();
@@ -50,7 +50,7 @@ impl Usage {
 
     /// Adds an empty cluster, which will copy the eviction policy of the others. `capacity` gets
     /// whether that makes it a cache.
-    pub fn add_newcomer(&mut self, shard: &str, capacity: impl Fn(bool) -> u64) {
+    pub(crate) fn add_newcomer(&mut self, shard: &str, capacity: impl Fn(bool) -> u64) {
         if let Some(&(_, eviction)) = self.shards.values().next() {
             self.set_capacity(shard, capacity(eviction != Eviction::None), eviction);
         }
@@ -61,7 +61,7 @@ impl Usage {
     }
 
     /// How many of the first slots hold at most `bytes`; at least one.
-    pub fn slots_within(&self, slots: &SlotSet, bytes: u64) -> usize {
+    pub(crate) fn slots_within(&self, slots: &SlotSet, bytes: u64) -> usize {
         let left = slots.iter().scan(bytes, |left, slot| {
             left.checked_sub(self.size(slot).bytes).map(|rest| *left = rest)
         });
@@ -69,7 +69,7 @@ impl Usage {
     }
 
     /// For each target that has reported its capacity.
-    pub fn forecasts(&self, layout: &Layout, moves: &[Move]) -> BTreeMap<String, Forecast> {
+    pub(crate) fn forecasts(&self, layout: &Layout, moves: &[Move]) -> BTreeMap<String, Forecast> {
         let forecast = |(name, own): (&String, &SlotSet)| {
             let &(capacity, eviction) = self.shards.get(name)?;
             let pinned = |size: SlotSize| match eviction {
@@ -95,7 +95,7 @@ impl Usage {
     }
 
     /// Like [`plan`](super::plan), but gives each shard data in proportion to its capacity.
-    pub fn plan(&self, layout: &Layout, leaving: &[String]) -> Vec<Move> {
+    pub(crate) fn plan(&self, layout: &Layout, leaving: &[String]) -> Vec<Move> {
         // Without any data, this evens out the number of slots.
         let weight = |slot: u16| i128::from(self.size(slot).bytes) + 1;
         let capacity = |name: &String| match leaving.contains(name) {

@@ -11,25 +11,25 @@ mod tests;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-pub use self::memory::{Forecast, Usage};
-pub use self::picture::{Obstacle, Picture};
+pub(crate) use self::memory::{Forecast, Usage};
+pub(crate) use self::picture::{Obstacle, Picture};
 use crate::shard::{self, SLOT_COUNT, SlotSet};
 
 /// The slots of each shard.
-pub type Layout = BTreeMap<String, SlotSet>;
+pub(crate) type Layout = BTreeMap<String, SlotSet>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Move {
-    pub source: String,
-    pub target: String,
-    pub slots: SlotSet,
+pub(crate) struct Move {
+    pub(crate) source: String,
+    pub(crate) target: String,
+    pub(crate) slots: SlotSet,
 }
 
 /// The moves that empty the `leaving` shards and even out the others. They move as few slots as
 /// possible, so no shard is both a source and a target.
 ///
 /// Precondition: each slot has one owner, and some shard stays.
-pub fn plan(layout: &Layout, leaving: &[String]) -> Vec<Move> {
+pub(crate) fn plan(layout: &Layout, leaving: &[String]) -> Vec<Move> {
     let mut draft = Draft {
         owners: owners(layout),
         excess: excess(layout, leaving),

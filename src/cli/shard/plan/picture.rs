@@ -8,7 +8,7 @@ use super::Layout;
 use crate::shard::{self, Phase, Record, Shard, SlotSet};
 
 #[derive(Default)]
-pub struct Picture {
+pub(crate) struct Picture {
     /// The newest record of each shard in any view, including removed shards.
     records: BTreeMap<String, Record>,
     /// The state of each shard that was queried, or why it could not be read.
@@ -16,7 +16,7 @@ pub struct Picture {
 }
 
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
-pub enum Obstacle {
+pub(crate) enum Obstacle {
     #[error("{0}")]
     Down(String),
     #[error("shard '{0}' is still joining; it needs an answer from {1}")]
@@ -36,7 +36,7 @@ pub enum Obstacle {
 }
 
 impl Picture {
-    pub fn insert(&mut self, name: &str, state: Result<Shard, String>) {
+    pub(crate) fn insert(&mut self, name: &str, state: Result<Shard, String>) {
         for record in state.iter().flat_map(|state| &state.view().shards) {
             if self.records.get(&record.name).is_none_or(|known| known.rank() < record.rank()) {
                 self.records.insert(record.name.clone(), record.clone());
@@ -45,55 +45,55 @@ impl Picture {
         self.states.insert(name.to_owned(), state);
     }
 
-    pub fn record(&self, name: &str) -> Option<&Record> {
+    pub(crate) fn record(&self, name: &str) -> Option<&Record> {
         self.records.get(name)
     }
 
     /// The shards that have not been removed.
-    pub fn members(&self) -> impl Iterator<Item = &Record> {
+    pub(crate) fn members(&self) -> impl Iterator<Item = &Record> {
         self.records.values().filter(|record| !record.is_removed)
     }
 
-    pub fn is_member(&self, name: &str) -> bool {
+    pub(crate) fn is_member(&self, name: &str) -> bool {
         self.record(name).is_some_and(|record| !record.is_removed)
     }
 
     /// A member that has not been queried yet.
-    pub fn unread(&self) -> Option<&Record> {
+    pub(crate) fn unread(&self) -> Option<&Record> {
         self.members().find(|record| !self.states.contains_key(&record.name))
     }
 
-    pub fn state(&self, name: &str) -> Option<&Shard> {
+    pub(crate) fn state(&self, name: &str) -> Option<&Shard> {
         self.states.get(name)?.as_ref().ok()
     }
 
     /// The states of the members that have answered.
-    pub fn member_states(&self) -> impl Iterator<Item = &Shard> {
+    pub(crate) fn member_states(&self) -> impl Iterator<Item = &Shard> {
         self.members().filter_map(|record| self.state(&record.name))
     }
 
     /// The newest layout of the databases.
-    pub fn databases(&self) -> shard::Layout {
+    pub(crate) fn databases(&self) -> shard::Layout {
         let newest = self.member_states().max_by_key(|it| it.view().layout_rank());
         newest.map(Shard::layout).unwrap_or_default()
     }
 
     /// Checks that all members have answered, except for those in `spared`.
-    pub fn check_up(&self, spared: &[String]) -> Result<(), Obstacle> {
+    pub(crate) fn check_up(&self, spared: &[String]) -> Result<(), Obstacle> {
         let needed = self.members().filter(|it| !spared.contains(&it.name));
         let mut errors = needed.filter_map(|it| self.states.get(&it.name)?.as_ref().err());
         errors.next().map_or(Ok(()), |why| Err(Obstacle::Down(why.clone())))
     }
 
     /// Checks that no member that has joined still redirects clients to the shard `name`.
-    pub fn check_known_empty(&self, name: &str) -> Result<(), Obstacle> {
+    pub(crate) fn check_known_empty(&self, name: &str) -> Result<(), Obstacle> {
         let views = self.member_states().map(Shard::view);
         let mut outdated = views.filter(|it| it.has_joined && !it.map.slots_of(name).is_empty());
         outdated.next().map_or(Ok(()), |it| Err(Obstacle::Outdated(it.name.clone(), name.into())))
     }
 
     /// Checks that the members know of all removals, including those of the shards `names`.
-    pub fn check_removals_known(&self, names: &[String]) -> Result<(), Obstacle> {
+    pub(crate) fn check_removals_known(&self, names: &[String]) -> Result<(), Obstacle> {
         let is_gone = |name: &String| names.contains(name) || !self.is_member(name);
         for view in self.member_states().map(Shard::view) {
             if let Some(gone) = view.members().find(|record| is_gone(&record.name)) {
@@ -105,7 +105,7 @@ impl Picture {
 
     /// Checks that no shard with slots is missing from [`Self::members`]. One member that has
     /// joined knows them all.
-    pub fn check_member_list(&self) -> Result<(), Obstacle> {
+    pub(crate) fn check_member_list(&self) -> Result<(), Obstacle> {
         match self.member_states().any(|state| *state.phase() == Phase::Member) {
             true => Ok(()),
             false => self.layout(&[]).map(drop),
@@ -114,7 +114,7 @@ impl Picture {
 
     /// The slots of each member, by its own account. A shard that is `leaving` may be down, if the
     /// others own all slots.
-    pub fn layout(&self, leaving: &[String]) -> Result<Layout, Obstacle> {
+    pub(crate) fn layout(&self, leaving: &[String]) -> Result<Layout, Obstacle> {
         let (mut layout, mut down) = (Layout::new(), None);
         for Record { name, .. } in self.members() {
             let slots = match self.states.get(name) {

@@ -48,12 +48,12 @@ const fn tables() -> [[u64; 256]; STEP] {
     tables
 }
 
-pub fn checksum(bytes: &[u8]) -> u64 {
+pub(crate) fn checksum(bytes: &[u8]) -> u64 {
     update(0, bytes)
 }
 
 /// Extends the checksum `crc` with `bytes`.
-pub fn update(crc: u64, bytes: &[u8]) -> u64 {
+pub(crate) fn update(crc: u64, bytes: &[u8]) -> u64 {
     if let (blocks @ [_, _, ..], rest) = bytes.as_chunks()
         && let Some(folded) = fold_crc(crc, blocks, FOLD_FACTORS)
     {

@@ -11,7 +11,7 @@ pub(crate) const STRING_BYTES_MAX: usize = 512 << 20;
 /// few bytes can expand enormously, which would otherwise crash every node at once.
 const UNPACKED_BYTES_MAX: usize = 4 * STRING_BYTES_MAX;
 
-pub struct Input<'a> {
+pub(crate) struct Input<'a> {
     rest: &'a [u8],
     /// How much of [`UNPACKED_BYTES_MAX`] is left.
     unpacked_left: usize,
@@ -24,25 +24,25 @@ pub struct Input<'a> {
 #[derive(Clone, Copy)]
 pub(crate) struct Allowance {
     /// For the value and the working memory.
-    pub room: usize,
+    pub(crate) room: usize,
     /// The size that the value may have in any case.
-    pub floor: usize,
+    pub(crate) floor: usize,
     /// How much it may have on top of that, for long elements that are only copied.
-    pub verbatim: usize,
+    pub(crate) verbatim: usize,
 }
 
 impl Allowance {
-    pub fn of(room: usize) -> Self {
+    pub(crate) fn of(room: usize) -> Self {
         Self { room, floor: 0, verbatim: 0 }
     }
 
     /// A growing collection needs up to twice its size, and its decompressed input needs as much
     /// again.
-    pub fn for_collection(self) -> Self {
+    pub(crate) fn for_collection(self) -> Self {
         Self { room: self.room / 3, ..self }
     }
 
-    pub fn input(self, bytes: &[u8]) -> Input<'_> {
+    pub(crate) fn input(self, bytes: &[u8]) -> Input<'_> {
         Input { verbatim: self.verbatim, ..Input::within(bytes, self.room.max(self.floor)) }
     }
 }
@@ -60,22 +60,22 @@ impl Bytes for Input<'_> {
 }
 
 impl<'a> Input<'a> {
-    pub fn new(bytes: &'a [u8]) -> Self {
+    pub(crate) fn new(bytes: &'a [u8]) -> Self {
         Self::within(bytes, usize::MAX)
     }
 
-    pub fn within(bytes: &'a [u8], room: usize) -> Self {
+    pub(crate) fn within(bytes: &'a [u8], room: usize) -> Self {
         Self { rest: bytes, unpacked_left: UNPACKED_BYTES_MAX, room, verbatim: 0 }
     }
 
     /// Accounts for memory that is about to be allocated.
-    pub fn allocate(&mut self, bytes: usize) -> Result<()> {
+    pub(crate) fn allocate(&mut self, bytes: usize) -> Result<()> {
         self.room = self.room.checked_sub(bytes).ok_or(RdbError::TooLarge)?;
         Ok(())
     }
 
     /// Returns a function that checks the accounted size of a collection being read.
-    pub fn size_check(&self) -> impl Fn(usize) -> Result<()> + use<> {
+    pub(crate) fn size_check(&self) -> impl Fn(usize) -> Result<()> + use<> {
         self.growth_check(0)
     }
 
@@ -89,7 +89,7 @@ impl<'a> Input<'a> {
         self.verbatim
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.rest.is_empty()
     }
 
@@ -98,7 +98,7 @@ impl<'a> Input<'a> {
     }
 
     #[inline]
-    pub fn take(&mut self, len: usize) -> Result<&'a [u8]> {
+    pub(crate) fn take(&mut self, len: usize) -> Result<&'a [u8]> {
         let (taken, rest) = self.rest.split_at_checked(len).ok_or(RdbError::Format)?;
         self.rest = rest;
         Ok(taken)
@@ -114,7 +114,7 @@ impl<'a> Input<'a> {
     }
 
     /// Accounts for decoded bytes that are not in the input.
-    pub fn unpack(&mut self, len: usize) -> Result<()> {
+    pub(crate) fn unpack(&mut self, len: usize) -> Result<()> {
         self.unpacked_left = self.unpacked_left.checked_sub(len).ok_or(RdbError::Format)?;
         self.allocate(len)
     }
@@ -124,7 +124,7 @@ impl<'a> Input<'a> {
     }
 
     #[inline(always)]
-    pub fn string(&mut self) -> Result<Cow<'a, [u8]>> {
+    pub(crate) fn string(&mut self) -> Result<Cow<'a, [u8]>> {
         // Most elements have a length of 6 or 14 bits.
         let (len, rest) = match self.rest {
             [len @ 0..0x40, rest @ ..] => (usize::from(*len), rest),

@@ -1,129 +1,129 @@
 //! The primitives of Redis's RDB format, from which each data type builds its encoding. Numbers are
 //! little-endian unless noted otherwise.
 
-pub mod crc64;
+pub(crate) mod crc64;
 mod input;
-pub mod module;
-pub mod packed;
+pub(crate) mod module;
+pub(crate) mod packed;
 mod writer;
 
-pub use input::Input;
+pub(crate) use input::Input;
 pub(crate) use input::{Allowance, STRING_BYTES_MAX};
 pub(crate) use writer::Window;
-pub use writer::{FieldDeadlines, Writer};
+pub(crate) use writer::{FieldDeadlines, Writer};
 
 /// The RDB version that we write. This is the version of Redis 7.0, which rejects newer ones.
-pub const VERSION: u16 = 10;
+pub(crate) const VERSION: u16 = 10;
 
 /// The version of Redis 7.2, which added the active times of stream consumers.
-pub const VERSION_ACTIVE_TIMES: u16 = 11;
+pub(crate) const VERSION_ACTIVE_TIMES: u16 = 11;
 
 /// The version for a hash with field TTLs, which Redis 7.4 introduced. Older servers reject it.
-pub const VERSION_EXPIRING: u16 = 12;
+pub(crate) const VERSION_EXPIRING: u16 = 12;
 
 /// The version of Redis 8.6, which added stream producers.
-pub const VERSION_PRODUCERS: u16 = 13;
+pub(crate) const VERSION_PRODUCERS: u16 = 13;
 
 /// The version of Redis 8.8, which added released (XNACK) stream entries.
-pub const VERSION_RELEASED_ENTRIES: u16 = 14;
+pub(crate) const VERSION_RELEASED_ENTRIES: u16 = 14;
 
 /// The version of Redis 8.10, which added hash templates.
-pub const VERSION_TEMPLATES: u16 = 15;
+pub(crate) const VERSION_TEMPLATES: u16 = 15;
 
 /// The version of Redis 8.12, which added member TTLs.
-pub const VERSION_MEMBER_TTLS: u16 = 17;
+pub(crate) const VERSION_MEMBER_TTLS: u16 = 17;
 
 /// The version that Valkey 9.0 writes. It has its own encoding for hashes with field TTLs. All
 /// higher versions are Valkey's too.
-pub const VERSION_VALKEY: u16 = 80;
+pub(crate) const VERSION_VALKEY: u16 = 80;
 
 /// From this size, an element or a payload is worth the effort of avoiding a copy.
 pub(crate) const OVERSIZED_BYTES: usize = 2 << 20;
 
 /// The size of the version and checksum.
-pub const FOOTER_BYTES: usize = 10;
+pub(crate) const FOOTER_BYTES: usize = 10;
 
 /// Value types, stored in the first byte.
-pub mod kind {
-    pub const STRING: u8 = 0;
-    pub const LIST: u8 = 1;
-    pub const SET: u8 = 2;
+pub(crate) mod kind {
+    pub(crate) const STRING: u8 = 0;
+    pub(crate) const LIST: u8 = 1;
+    pub(crate) const SET: u8 = 2;
     /// Scores are decimal strings.
-    pub const ZSET: u8 = 3;
-    pub const HASH: u8 = 4;
+    pub(crate) const ZSET: u8 = 3;
+    pub(crate) const HASH: u8 = 4;
     /// Scores are 8-byte doubles.
-    pub const ZSET_2: u8 = 5;
-    pub const MODULE_PRERELEASE: u8 = 6;
+    pub(crate) const ZSET_2: u8 = 5;
+    pub(crate) const MODULE_PRERELEASE: u8 = 6;
     /// Starts with the id of the module type.
-    pub const MODULE: u8 = 7;
-    pub const HASH_ZIPMAP: u8 = 9;
-    pub const LIST_ZIPLIST: u8 = 10;
-    pub const SET_INTSET: u8 = 11;
-    pub const ZSET_ZIPLIST: u8 = 12;
-    pub const HASH_ZIPLIST: u8 = 13;
-    pub const LIST_QUICKLIST: u8 = 14;
-    pub const STREAM_LISTPACKS: u8 = 15;
-    pub const HASH_LISTPACK: u8 = 16;
-    pub const ZSET_LISTPACK: u8 = 17;
-    pub const LIST_QUICKLIST_2: u8 = 18;
-    pub const STREAM_LISTPACKS_2: u8 = 19;
-    pub const SET_LISTPACK: u8 = 20;
-    pub const STREAM_LISTPACKS_3: u8 = 21;
+    pub(crate) const MODULE: u8 = 7;
+    pub(crate) const HASH_ZIPMAP: u8 = 9;
+    pub(crate) const LIST_ZIPLIST: u8 = 10;
+    pub(crate) const SET_INTSET: u8 = 11;
+    pub(crate) const ZSET_ZIPLIST: u8 = 12;
+    pub(crate) const HASH_ZIPLIST: u8 = 13;
+    pub(crate) const LIST_QUICKLIST: u8 = 14;
+    pub(crate) const STREAM_LISTPACKS: u8 = 15;
+    pub(crate) const HASH_LISTPACK: u8 = 16;
+    pub(crate) const ZSET_LISTPACK: u8 = 17;
+    pub(crate) const LIST_QUICKLIST_2: u8 = 18;
+    pub(crate) const STREAM_LISTPACKS_2: u8 = 19;
+    pub(crate) const SET_LISTPACK: u8 = 20;
+    pub(crate) const STREAM_LISTPACKS_3: u8 = 21;
     /// Valkey's hash with field TTLs: each value is followed by an 8-byte deadline, or -1 for none.
     /// Redis release candidates used this number for something else.
-    pub const HASH_DEADLINES: u8 = 22;
+    pub(crate) const HASH_DEADLINES: u8 = 22;
     /// A hash with field TTLs: the earliest deadline (8 bytes), then for each field its deadline
     /// minus the earliest plus 1, or 0 for none.
-    pub const HASH_METADATA: u8 = 24;
+    pub(crate) const HASH_METADATA: u8 = 24;
     /// A listpack hash with field TTLs: the earliest deadline (8 bytes), then fields, values and
     /// deadlines.
-    pub const HASH_LISTPACK_EX: u8 = 25;
+    pub(crate) const HASH_LISTPACK_EX: u8 = 25;
     /// Adds the producers after the groups.
-    pub const STREAM_LISTPACKS_4: u8 = 26;
+    pub(crate) const STREAM_LISTPACKS_4: u8 = 26;
     /// Also adds each group's released (XNACK) entries after its consumers.
-    pub const STREAM_LISTPACKS_5: u8 = 27;
+    pub(crate) const STREAM_LISTPACKS_5: u8 = 27;
     /// Only in payloads: the field names (see [`super::template_format`]), then a listpack of an
     /// unused template id and the values.
-    pub const HASH_TEMPLATE_LISTPACK: u8 = 29;
+    pub(crate) const HASH_TEMPLATE_LISTPACK: u8 = 29;
     /// Only in files: a listpack of a template's id and the values.
-    pub const HASH_TEMPLATE_LISTPACK_REF: u8 = 30;
+    pub(crate) const HASH_TEMPLATE_LISTPACK_REF: u8 = 30;
     /// Only in payloads: the field names, then a string for each value.
-    pub const HASH_TEMPLATE_ARRAY: u8 = 31;
+    pub(crate) const HASH_TEMPLATE_ARRAY: u8 = 31;
     /// Only in files: a template's id, then a string for each value.
-    pub const HASH_TEMPLATE_ARRAY_REF: u8 = 32;
+    pub(crate) const HASH_TEMPLATE_ARRAY_REF: u8 = 32;
     /// A listpack set with member TTLs: as [`HASH_LISTPACK_EX`], without the values.
-    pub const SET_LISTPACK_EX: u8 = 34;
+    pub(crate) const SET_LISTPACK_EX: u8 = 34;
     /// A set with member TTLs: as [`HASH_METADATA`], without the values.
-    pub const SET_METADATA: u8 = 35;
+    pub(crate) const SET_METADATA: u8 = 35;
     /// Mayfly's own, and only for RAFT.EXTEND: the code of a data type, the next piece of a value
     /// in that type's format, and a byte that says whether it is the last.
-    pub const CONTINUATION: u8 = 99;
+    pub(crate) const CONTINUATION: u8 = 99;
 }
 
 /// The number that precedes the field names of a template hash, and gives their encoding.
-pub mod template_format {
-    pub const LISTPACK: u64 = 0;
+pub(crate) mod template_format {
+    pub(crate) const LISTPACK: u64 = 0;
     /// A count, and that many strings.
-    pub const STRINGS: u64 = 1;
+    pub(crate) const STRINGS: u64 = 1;
 }
 
 /// The memory that a template's field name takes, in addition to its bytes.
-pub const TEMPLATE_FIELD_BYTES: usize = 64;
+pub(crate) const TEMPLATE_FIELD_BYTES: usize = 64;
 
 /// Length encodings, identified by the top two bits of the first byte, or by all eight.
-pub mod length {
-    pub const BITS_6: u8 = 0;
-    pub const BITS_14: u8 = 1;
+pub(crate) mod length {
+    pub(crate) const BITS_6: u8 = 0;
+    pub(crate) const BITS_14: u8 = 1;
     /// Followed by 4 big-endian bytes.
-    pub const BITS_32: u8 = 0x80;
+    pub(crate) const BITS_32: u8 = 0x80;
     /// Followed by 8 big-endian bytes.
-    pub const BITS_64: u8 = 0x81;
+    pub(crate) const BITS_64: u8 = 0x81;
     /// The other six bits select a special string encoding.
-    pub const STRING_FORM: u8 = 3;
+    pub(crate) const STRING_FORM: u8 = 3;
 }
 
 /// A byte source that can decode numbers and RDB lengths.
-pub trait Bytes {
+pub(crate) trait Bytes {
     type Error;
     /// The error for malformed input.
     const DAMAGED: Self::Error;
@@ -153,16 +153,16 @@ pub trait Bytes {
 }
 
 /// The special string encodings.
-pub mod form {
-    pub const INT_8: u8 = 0;
-    pub const INT_16: u8 = 1;
-    pub const INT_32: u8 = 2;
-    pub const LZF: u8 = 3;
+pub(crate) mod form {
+    pub(crate) const INT_8: u8 = 0;
+    pub(crate) const INT_16: u8 = 1;
+    pub(crate) const INT_32: u8 = 2;
+    pub(crate) const LZF: u8 = 3;
 }
 
 /// Why a payload cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum RdbError {
+pub(crate) enum RdbError {
     #[error("the version or the checksum is wrong")]
     Footer,
     #[error("the value is damaged, or in a form that is not known")]
@@ -171,16 +171,16 @@ pub enum RdbError {
     TooLarge,
 }
 
-pub type Result<T> = std::result::Result<T, RdbError>;
+pub(crate) type Result<T> = std::result::Result<T, RdbError>;
 
 /// Appends the version and checksum to a payload body.
-pub fn close(mut bytes: Vec<u8>, version: u16) -> Vec<u8> {
+pub(crate) fn close(mut bytes: Vec<u8>, version: u16) -> Vec<u8> {
     bytes.extend_from_slice(&version.to_le_bytes());
     bytes.extend_from_slice(&crc64::checksum(&bytes).to_le_bytes());
     bytes
 }
 
 /// A duplicate or invalid element means that the payload is corrupt.
-pub fn new_only(is_new: bool) -> Result<()> {
+pub(crate) fn new_only(is_new: bool) -> Result<()> {
     if is_new { Ok(()) } else { Err(RdbError::Format) }
 }

@@ -4,72 +4,72 @@ use std::borrow::Cow;
 
 use super::{Bytes, Input, Result, Writer, kind};
 
-pub const END: u64 = 0;
-pub const SIGNED: u64 = 1;
-pub const UNSIGNED: u64 = 2;
-pub const FLOAT: u64 = 3;
-pub const DOUBLE: u64 = 4;
-pub const STRING: u64 = 5;
+pub(crate) const END: u64 = 0;
+pub(crate) const SIGNED: u64 = 1;
+pub(crate) const UNSIGNED: u64 = 2;
+pub(crate) const FLOAT: u64 = 3;
+pub(crate) const DOUBLE: u64 = 4;
+pub(crate) const STRING: u64 = 5;
 
 const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
 /// The type name in an id, which has nine 6-bit characters above a 10-bit version.
-pub fn name(id: u64) -> String {
+pub(crate) fn name(id: u64) -> String {
     (0..9).map(|at| char::from(LETTERS[(id >> (58 - 6 * at) & 63) as usize])).collect()
 }
 
 const VERSION_BITS: u32 = 10;
 
 /// Precondition: the name has nine of the [`LETTERS`].
-pub fn id(name: &str, version: u64) -> u64 {
+pub(crate) fn id(name: &str, version: u64) -> u64 {
     let code = |letter| LETTERS.iter().position(|it| *it == letter).expect("invariant: a letter");
     name.bytes().fold(0, |id, letter| id << 6 | code(letter) as u64) << VERSION_BITS | version
 }
 
 impl Writer {
     /// Writes the RDB type and the id. The fields and [`Self::end_module`] follow.
-    pub fn begin_module(&mut self, name: &str, version: u64) {
+    pub(crate) fn begin_module(&mut self, name: &str, version: u64) {
         self.byte(kind::MODULE);
         self.length(id(name, version));
     }
 
-    pub fn unsigned_field(&mut self, number: u64) {
+    pub(crate) fn unsigned_field(&mut self, number: u64) {
         self.length(UNSIGNED);
         self.length(number);
     }
 
-    pub fn double_field(&mut self, number: f64) {
+    pub(crate) fn double_field(&mut self, number: f64) {
         self.length(DOUBLE);
         self.raw(&number.to_le_bytes());
     }
 
     /// Starts a string of `len` bytes, which the caller writes with [`Self::raw`].
-    pub fn begin_string_field(&mut self, len: usize) {
+    pub(crate) fn begin_string_field(&mut self, len: usize) {
         self.length(STRING);
         self.length(len as u64);
     }
 
-    pub fn end_module(&mut self) {
+    pub(crate) fn end_module(&mut self) {
         self.length(END);
     }
 }
 
 impl<'a> Input<'a> {
     /// Reads the id, and returns the version in it.
-    pub fn module_version(&mut self) -> Result<u64> {
+    pub(crate) fn module_version(&mut self) -> Result<u64> {
         Ok(self.length()? % (1 << VERSION_BITS))
     }
 
-    pub fn unsigned_field(&mut self) -> Result<u64> {
+    pub(crate) fn unsigned_field(&mut self) -> Result<u64> {
         unsigned_field(self)
     }
 
-    pub fn string_field(&mut self) -> Result<Cow<'a, [u8]>> {
+    pub(crate) fn string_field(&mut self) -> Result<Cow<'a, [u8]>> {
         tag(self, STRING)?;
         self.string()
     }
 
-    pub fn end_module(&mut self) -> Result<()> {
+    pub(crate) fn end_module(&mut self) -> Result<()> {
         tag(self, END)
     }
 }
@@ -77,16 +77,16 @@ impl<'a> Input<'a> {
 /// The result of reading from a payload or from a file.
 type Read<T, I> = std::result::Result<T, <I as Bytes>::Error>;
 
-pub fn tag<I: Bytes>(input: &mut I, expected: u64) -> Read<(), I> {
+pub(crate) fn tag<I: Bytes>(input: &mut I, expected: u64) -> Read<(), I> {
     if input.length()? == expected { Ok(()) } else { Err(I::DAMAGED) }
 }
 
-pub fn unsigned_field<I: Bytes>(input: &mut I) -> Read<u64, I> {
+pub(crate) fn unsigned_field<I: Bytes>(input: &mut I) -> Read<u64, I> {
     tag(input, UNSIGNED)?;
     input.length()
 }
 
-pub fn double_field<I: Bytes>(input: &mut I) -> Read<f64, I> {
+pub(crate) fn double_field<I: Bytes>(input: &mut I) -> Read<f64, I> {
     tag(input, DOUBLE)?;
     input.array().map(f64::from_le_bytes)
 }

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use super::{Bytes, Input, RdbError, Result};
 
 /// Iterates forward over a packed sequence.
-pub trait Items: Sized {
+pub(crate) trait Items: Sized {
     /// Checks the header of a sequence.
     fn items(bytes: &[u8]) -> Result<Sequence<'_, Self>>;
 
@@ -16,13 +16,13 @@ pub trait Items: Sized {
 
 /// A byte string, or an integer that represents its decimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Item<'a> {
+pub(crate) enum Item<'a> {
     Bytes(&'a [u8]),
     Integer(i64),
 }
 
 impl<'a> Item<'a> {
-    pub fn with<T>(self, read: impl FnOnce(&[u8]) -> T) -> T {
+    pub(crate) fn with<T>(self, read: impl FnOnce(&[u8]) -> T) -> T {
         read(self.bytes(&mut itoa::Buffer::new()))
     }
 
@@ -44,7 +44,7 @@ impl<'a> Item<'a> {
     }
 
     #[inline]
-    pub fn integer(self) -> Result<i64> {
+    pub(crate) fn integer(self) -> Result<i64> {
         match self {
             Self::Integer(integer) => Ok(integer),
             Self::Bytes(bytes) => {
@@ -55,12 +55,12 @@ impl<'a> Item<'a> {
 }
 
 /// A callback that receives an item as bytes.
-pub type Visit<'v> = dyn FnMut(&[u8]) -> Result<()> + 'v;
+pub(crate) type Visit<'v> = dyn FnMut(&[u8]) -> Result<()> + 'v;
 
 /// A callback that receives a pair of items, such as a field and its value.
-pub type VisitPair<'v> = dyn FnMut(&[u8], &[u8]) -> Result<()> + 'v;
+pub(crate) type VisitPair<'v> = dyn FnMut(&[u8], &[u8]) -> Result<()> + 'v;
 
-pub struct Sequence<'a, T> {
+pub(crate) struct Sequence<'a, T> {
     input: Input<'a>,
     form: std::marker::PhantomData<T>,
 }
@@ -72,7 +72,7 @@ impl<'a, T: Items> Sequence<'a, T> {
 
     /// The next item, or `None` at the end marker, which must be the last byte.
     #[inline(always)]
-    pub fn next(&mut self) -> Result<Option<Item<'a>>> {
+    pub(crate) fn next(&mut self) -> Result<Option<Item<'a>>> {
         match T::next(&mut self.input)? {
             None if !self.input.is_empty() => Err(RdbError::Format),
             item => Ok(item),
@@ -81,11 +81,11 @@ impl<'a, T: Items> Sequence<'a, T> {
 
     /// The next item, which must exist.
     #[inline(always)]
-    pub fn item(&mut self) -> Result<Item<'a>> {
+    pub(crate) fn item(&mut self) -> Result<Item<'a>> {
         self.next()?.ok_or(RdbError::Format)
     }
 
-    pub fn each(mut self, visit: &mut Visit<'_>) -> Result<()> {
+    pub(crate) fn each(mut self, visit: &mut Visit<'_>) -> Result<()> {
         while let Some(item) = self.next()? {
             item.with(&mut *visit)?;
         }
@@ -93,14 +93,14 @@ impl<'a, T: Items> Sequence<'a, T> {
     }
 
     /// Visits each field with the next item as its value. There must be one item per field.
-    pub fn each_with(mut self, fields: &[Vec<u8>], visit: &mut VisitPair<'_>) -> Result<()> {
+    pub(crate) fn each_with(mut self, fields: &[Vec<u8>], visit: &mut VisitPair<'_>) -> Result<()> {
         for field in fields {
             self.item()?.with(|value| visit(field, value))?;
         }
         if self.next()?.is_none() { Ok(()) } else { Err(RdbError::Format) }
     }
 
-    pub fn each_pair(mut self, visit: &mut VisitPair<'_>) -> Result<()> {
+    pub(crate) fn each_pair(mut self, visit: &mut VisitPair<'_>) -> Result<()> {
         while let Some(first) = self.next()? {
             let second = self.item()?;
             first.with(|first| second.with(|second| visit(first, second)))?;
@@ -113,7 +113,7 @@ const END: u8 = 0xff;
 
 /// Layout: the total size (4 bytes), the item count (2 bytes, possibly "unknown"), the items, and
 /// the byte 255. Each item is followed by its size, for backward traversal.
-pub enum Listpack {}
+pub(crate) enum Listpack {}
 
 impl Items for Listpack {
     fn items(bytes: &[u8]) -> Result<Sequence<'_, Self>> {
@@ -179,7 +179,7 @@ fn back_len(size: usize) -> usize {
 
 /// Layout: the total size (4 bytes), the offset of the last item (4), the item count (2), the
 /// items, and the byte 255. Each item is preceded by the size of the previous one.
-pub enum Ziplist {}
+pub(crate) enum Ziplist {}
 
 impl Items for Ziplist {
     fn items(bytes: &[u8]) -> Result<Sequence<'_, Self>> {
@@ -230,7 +230,7 @@ fn integer_24([low, middle, high]: [u8; 3]) -> i64 {
 
 /// Layout: the member size (4 bytes), the member count (4 bytes), and the members in ascending
 /// order.
-pub fn intset(bytes: &[u8], mut visit: impl FnMut(i64) -> Result<()>) -> Result<()> {
+pub(crate) fn intset(bytes: &[u8], mut visit: impl FnMut(i64) -> Result<()>) -> Result<()> {
     let mut input = Input::new(bytes);
     let size = u32::from_le_bytes(input.array()?);
     for _ in 0..u32::from_le_bytes(input.array()?) {
@@ -247,7 +247,7 @@ pub fn intset(bytes: &[u8], mut visit: impl FnMut(i64) -> Result<()>) -> Result<
 
 /// Layout: an unreliable count (1 byte), the pairs, and the byte 255. A pair is a length and a
 /// field, then a length, a count of unused bytes (1 byte), a value, and the unused bytes.
-pub fn zipmap(bytes: &[u8], visit: &mut VisitPair<'_>) -> Result<()> {
+pub(crate) fn zipmap(bytes: &[u8], visit: &mut VisitPair<'_>) -> Result<()> {
     let length = |input: &mut Input<'_>| match input.byte()? {
         END => Ok(None),
         0xfe => input.array().map(|long| Some(u32::from_le_bytes(long) as usize)),
@@ -270,7 +270,7 @@ const HEADER_BYTES: usize = 6;
 const INITIAL_BYTES: usize = 8192;
 
 /// Writes a [`Listpack`].
-pub struct ListpackWriter<'a> {
+pub(crate) struct ListpackWriter<'a> {
     /// Long strings, and where they belong in `bytes`.
     borrowed: Vec<(usize, &'a [u8])>,
     bytes: Vec<u8>,
@@ -278,14 +278,14 @@ pub struct ListpackWriter<'a> {
 }
 
 impl<'a> ListpackWriter<'a> {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let mut bytes = Vec::with_capacity(INITIAL_BYTES);
         bytes.resize(HEADER_BYTES, 0);
         Self { borrowed: Vec::new(), bytes, count: 0 }
     }
 
     #[inline(always)]
-    pub fn integer(&mut self, integer: i64) {
+    pub(crate) fn integer(&mut self, integer: i64) {
         if !(0..0x80).contains(&integer) {
             return self.wide_integer(integer);
         }
@@ -331,7 +331,7 @@ impl<'a> ListpackWriter<'a> {
     }
 
     #[inline(always)]
-    pub fn string(&mut self, string: &[u8]) {
+    pub(crate) fn string(&mut self, string: &[u8]) {
         let start = self.bytes.len();
         match string.len() {
             len @ 0..0x40 => self.bytes.push(0x80 | len as u8),
@@ -347,7 +347,7 @@ impl<'a> ListpackWriter<'a> {
 
     /// Like [`Self::string`], but does not copy a long one.
     #[inline(always)]
-    pub fn borrow(&mut self, string: &'a [u8]) {
+    pub(crate) fn borrow(&mut self, string: &'a [u8]) {
         if string.len() < 0x1000 {
             return self.string(string);
         }
@@ -373,13 +373,13 @@ impl<'a> ListpackWriter<'a> {
 
     /// Precondition: nothing is borrowed.
     #[cfg(test)]
-    pub fn finish(mut self) -> Vec<u8> {
+    pub(crate) fn finish(mut self) -> Vec<u8> {
         self.close();
         self.bytes
     }
 
     /// Writes the listpack as an RDB string.
-    pub fn write_to(mut self, out: &mut super::Writer) {
+    pub(crate) fn write_to(mut self, out: &mut super::Writer) {
         out.length(self.close() as u64);
         let mut start = 0;
         for (end, string) in self.borrowed {

@@ -10,7 +10,7 @@ const INTEGER_LEN_MAX: usize = 11;
 
 /// Which encoding of hash field TTLs the reader supports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum FieldDeadlines {
+pub(crate) enum FieldDeadlines {
     #[default]
     LeftOut,
     /// The encoding of Redis 7.4 and later.
@@ -20,9 +20,9 @@ pub enum FieldDeadlines {
 }
 
 #[derive(Default)]
-pub struct Writer {
-    pub bytes: Vec<u8>,
-    pub field_deadlines: FieldDeadlines,
+pub(crate) struct Writer {
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) field_deadlines: FieldDeadlines,
     pub(crate) window: Option<Window>,
 }
 
@@ -30,9 +30,9 @@ pub struct Writer {
 /// with a window that moves over it.
 #[derive(Clone, Default)]
 pub(crate) struct Window {
-    pub range: Range<usize>,
+    pub(crate) range: Range<usize>,
     /// The length of the whole output so far.
-    pub offered: usize,
+    pub(crate) offered: usize,
 }
 
 impl Window {
@@ -45,7 +45,7 @@ impl Window {
 }
 
 impl Writer {
-    pub fn new(field_deadlines: FieldDeadlines) -> Self {
+    pub(crate) fn new(field_deadlines: FieldDeadlines) -> Self {
         Self { bytes: Vec::new(), field_deadlines, window: None }
     }
 
@@ -69,7 +69,7 @@ impl Writer {
 
     /// Writes and counts items until the output reaches `goal` bytes. Returns whether all were
     /// written.
-    pub fn items<T>(
+    pub(crate) fn items<T>(
         &mut self,
         items: impl Iterator<Item = T>,
         count: &mut usize,
@@ -86,17 +86,17 @@ impl Writer {
         true
     }
 
-    pub fn begin(&mut self, kind: u8, len: usize) {
+    pub(crate) fn begin(&mut self, kind: u8, len: usize) {
         self.byte(kind);
         self.length(len as u64);
     }
 
     #[inline]
-    pub fn byte(&mut self, byte: u8) {
+    pub(crate) fn byte(&mut self, byte: u8) {
         self.raw(&[byte]);
     }
 
-    pub fn length(&mut self, length: u64) {
+    pub(crate) fn length(&mut self, length: u64) {
         match length {
             0..0x40 => self.byte(length::BITS_6 << 6 | length as u8),
             0x40..0x4000 => {
@@ -116,13 +116,13 @@ impl Writer {
         }
     }
 
-    pub fn into_bytes(self) -> Vec<u8> {
+    pub(crate) fn into_bytes(self) -> Vec<u8> {
         self.bytes
     }
 
     /// Writes bytes without a length prefix.
     #[inline(always)]
-    pub fn raw(&mut self, bytes: &[u8]) {
+    pub(crate) fn raw(&mut self, bytes: &[u8]) {
         // Separate copies keep the length of an array constant, so that it needs no function call.
         match &mut self.window {
             None => self.bytes.extend_from_slice(bytes),
@@ -131,7 +131,7 @@ impl Writer {
     }
 
     #[inline(always)]
-    pub fn string(&mut self, bytes: &[u8]) {
+    pub(crate) fn string(&mut self, bytes: &[u8]) {
         let integer = Some(bytes).filter(|bytes| bytes.len() <= INTEGER_LEN_MAX);
         let integer = integer.and_then(parse_integer).and_then(|number| i32::try_from(number).ok());
         if let Some(integer) = integer {

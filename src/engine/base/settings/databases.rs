@@ -18,12 +18,13 @@ pub(crate) enum DatabaseSetting {
 }
 
 impl DatabaseSetting {
-    pub const ALL: [Self; 5] =
+    pub(crate) const ALL: [Self; 5] =
         [Self::Protected, Self::Limits, Self::PlainClients, Self::Spread, Self::SplitTransactions];
     /// Those that have no effect without shards.
-    pub const OF_SHARDS: [Self; 3] = [Self::PlainClients, Self::Spread, Self::SplitTransactions];
+    pub(crate) const OF_SHARDS: [Self; 3] =
+        [Self::PlainClients, Self::Spread, Self::SplitTransactions];
 
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Protected => "noeviction-databases",
             Self::Limits => "maxmemory-databases",
@@ -34,15 +35,15 @@ impl DatabaseSetting {
     }
 
     /// Whether its value is `yes` or `no`, rather than a list.
-    pub fn is_switch(self) -> bool {
+    pub(crate) fn is_switch(self) -> bool {
         matches!(self, Self::PlainClients | Self::SplitTransactions)
     }
 
-    pub fn default_text(self) -> &'static str {
+    pub(crate) fn default_text(self) -> &'static str {
         if self.is_switch() { "no" } else { "" }
     }
 
-    pub fn doc(self) -> &'static str {
+    pub(crate) fn doc(self) -> &'static str {
         match self {
             Self::Protected => "Never evict keys from these databases, such as 0,2",
             Self::Limits => {
@@ -65,17 +66,17 @@ impl DatabaseSetting {
     }
 
     /// Looks up a setting by name, ignoring case.
-    pub fn find(name: &str) -> Option<Self> {
+    pub(crate) fn find(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|it| it.name().eq_ignore_ascii_case(name))
     }
 
     /// The items of a value.
-    pub fn items(text: &str) -> impl Iterator<Item = &str> {
+    pub(crate) fn items(text: &str) -> impl Iterator<Item = &str> {
         text.split([',', ' ', '\t']).filter(|item| !item.is_empty())
     }
 
     /// Validates a value, and returns it as CONFIG GET shows it.
-    pub fn normalize(self, text: &str) -> Result<String, ValueError> {
+    pub(crate) fn normalize(self, text: &str) -> Result<String, ValueError> {
         let mut rules = DatabaseRules::default();
         rules.set(self, text)?;
         Ok(rules.text(self))
@@ -94,11 +95,11 @@ pub(crate) struct DatabaseRules {
 
 impl DatabaseRules {
     /// The layout that the cluster has, or will have, as a shard.
-    pub fn layout(&self) -> Layout {
+    pub(crate) fn layout(&self) -> Layout {
         if self.is_plain { Layout::plain(self.spread) } else { Layout::default() }
     }
 
-    pub fn set_layout(&mut self, layout: Layout) {
+    pub(crate) fn set_layout(&mut self, layout: Layout) {
         self.is_plain = layout.is_plain();
         if self.is_plain {
             self.spread = layout.spread();
@@ -106,27 +107,27 @@ impl DatabaseRules {
     }
 
     #[inline]
-    pub fn protected(&self) -> &[u8] {
+    pub(crate) fn protected(&self) -> &[u8] {
         &self.protected
     }
 
     #[inline]
-    pub fn limits(&self) -> &[(u8, usize)] {
+    pub(crate) fn limits(&self) -> &[(u8, usize)] {
         &self.limits
     }
 
     #[inline]
-    pub fn protects(&self, database: u8) -> bool {
+    pub(crate) fn protects(&self, database: u8) -> bool {
         self.protected.binary_search(&database).is_ok()
     }
 
     #[inline]
-    pub fn limit(&self, database: u8) -> Option<usize> {
+    pub(crate) fn limit(&self, database: u8) -> Option<usize> {
         self.limits.binary_search_by_key(&database, |it| it.0).ok().map(|at| self.limits[at].1)
     }
 
     /// Replaces a value. The last limit for a database counts, and 0 means none.
-    pub fn set(&mut self, setting: DatabaseSetting, text: &str) -> Result<(), ValueError> {
+    pub(crate) fn set(&mut self, setting: DatabaseSetting, text: &str) -> Result<(), ValueError> {
         const NUMBER: Kind = Kind::Number { min: 0, max: DATABASES_MAX as i64 - 1 };
         const BYTES: Kind = Kind::Bytes { min: 0, max: i64::MAX };
         const NOT_A_PAIR: ValueError = ValueError::NotOneOf(&["<database>:<bytes>"]);
@@ -151,7 +152,7 @@ impl DatabaseRules {
     }
 
     /// Separates the items with spaces, because commas separate the parts of an INFO field.
-    pub fn text(&self, setting: DatabaseSetting) -> String {
+    pub(crate) fn text(&self, setting: DatabaseSetting) -> String {
         let pair = |(database, bytes): &(u8, usize)| format!("{database}:{bytes}");
         let switch = |is_on| if is_on { "yes" } else { "no" }.to_owned();
         let items: Vec<String> = match setting {
@@ -165,7 +166,7 @@ impl DatabaseRules {
     }
 
     /// The name and value of each setting that differs from its default.
-    pub fn texts(&self) -> impl Iterator<Item = (&'static str, String)> {
+    pub(crate) fn texts(&self) -> impl Iterator<Item = (&'static str, String)> {
         let all = DatabaseSetting::ALL.into_iter().map(|it| (it, self.text(it)));
         all.filter(|(it, text)| text != it.default_text()).map(|(it, text)| (it.name(), text))
     }

@@ -19,19 +19,19 @@ use std::hash::{Hash, Hasher};
 use super::event::EventClasses;
 
 pub(crate) use databases::{DatabaseRules, DatabaseSetting};
-pub use policy::Policy;
+pub(crate) use policy::Policy;
 pub(crate) use value::parse_scaled;
-pub use value::{Kind, ValueError, parse_bytes};
+pub(crate) use value::{Kind, ValueError, parse_bytes};
 
 /// Log entries store the database number in one byte.
-pub const DATABASES_MAX: usize = 256;
+pub(crate) const DATABASES_MAX: usize = 256;
 
 #[derive(Debug)]
-pub struct Setting {
-    pub name: &'static str,
-    pub default: &'static str,
-    pub kind: Kind,
-    pub doc: &'static str,
+pub(crate) struct Setting {
+    pub(crate) name: &'static str,
+    pub(crate) default: &'static str,
+    pub(crate) kind: Kind,
+    pub(crate) doc: &'static str,
 }
 
 /// Generates [`SettingKey`] and the settings table from one list of rows.
@@ -44,7 +44,7 @@ macro_rules! settings {
         }
 
         impl SettingKey {
-            pub const ALL: &[Self] = &[$(Self::$id),*];
+            pub(crate) const ALL: &[Self] = &[$(Self::$id),*];
         }
 
         static SETTINGS: &[Setting] =
@@ -124,23 +124,23 @@ const COUNT: usize = SettingKey::ALL.len();
 
 impl SettingKey {
     /// This row and the following ones were added after the first release.
-    pub const FIRST_APPENDED: Self = Self::ScriptMaxInstructions;
+    pub(crate) const FIRST_APPENDED: Self = Self::ScriptMaxInstructions;
 
-    pub fn setting(self) -> &'static Setting {
+    pub(crate) fn setting(self) -> &'static Setting {
         &SETTINGS[self as usize]
     }
 
     /// Whether the setting is left out of what shards exchange while it has its default.
-    pub fn is_newer_than_shards(self) -> bool {
+    pub(crate) fn is_newer_than_shards(self) -> bool {
         self >= Self::EvictBySize
     }
 
-    pub fn default_value(self) -> SettingValue {
+    pub(crate) fn default_value(self) -> SettingValue {
         self.parse(self.setting().default).expect("invariant: each default is a value")
     }
 
     /// Whether all shards should have the same value. A new shard copies these settings.
-    pub fn is_common_to_shards(self) -> bool {
+    pub(crate) fn is_common_to_shards(self) -> bool {
         !matches!(self, Self::Maxmemory | Self::Databases)
     }
 
@@ -154,7 +154,7 @@ impl SettingKey {
     }
 
     /// The setting's name in older versions of Redis.
-    pub fn alias(self) -> Option<&'static str> {
+    pub(crate) fn alias(self) -> Option<&'static str> {
         Some(match self {
             Self::HashMaxListpackEntries => "hash-max-ziplist-entries",
             Self::HashMaxListpackValue => "hash-max-ziplist-value",
@@ -283,30 +283,30 @@ impl Settings {
     }
 
     /// How many databases clients can select.
-    pub fn databases(&self) -> usize {
+    pub(crate) fn databases(&self) -> usize {
         self.amount(SettingKey::Databases) as usize
     }
 
-    pub fn policy(&self) -> Policy {
+    pub(crate) fn policy(&self) -> Policy {
         Policy::from_place(self.number(SettingKey::MaxmemoryPolicy) as usize)
     }
 
     /// Whether client writes are rejected while the cluster replicates from another server.
-    pub fn replica_read_only(&self) -> bool {
+    pub(crate) fn replica_read_only(&self) -> bool {
         self.number(SettingKey::ReplicaReadOnly) != 0
     }
 
     /// The enabled keyspace event classes.
-    pub fn event_classes(&self) -> EventClasses {
+    pub(crate) fn event_classes(&self) -> EventClasses {
         let bits = self.number(SettingKey::NotifyKeyspaceEvents);
         EventClasses::from_bits_truncate(bits as u32)
     }
 
-    pub fn is_founded(&self) -> bool {
+    pub(crate) fn is_founded(&self) -> bool {
         self.founded
     }
 
-    pub fn put(&mut self, value: SettingValue) {
+    pub(crate) fn put(&mut self, value: SettingValue) {
         self.numbers[value.id as usize] = value.number;
     }
 

@@ -2,7 +2,7 @@
 
 /// `maxmemory-policy`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub enum Policy {
+pub(crate) enum Policy {
     VolatileLru,
     VolatileLfu,
     VolatileRandom,
@@ -35,7 +35,7 @@ impl Policy {
     ];
 
     /// Digests use the index, so new policies go at the end.
-    pub const NAMES: &[&str] = &[
+    pub(crate) const NAMES: &[&str] = &[
         "volatile-lru",
         "volatile-lfu",
         "volatile-random",
@@ -67,12 +67,12 @@ impl Policy {
     ];
 
     /// The policy at this index of [`Policy::NAMES`]. Precondition: the index is valid.
-    pub fn from_place(place: usize) -> Self {
+    pub(crate) fn from_place(place: usize) -> Self {
         Self::ALL[place]
     }
 
     /// Whether only keys with a TTL are evicted.
-    pub fn is_volatile(self) -> bool {
+    pub(crate) fn is_volatile(self) -> bool {
         matches!(
             self,
             Self::VolatileLru
@@ -86,21 +86,21 @@ impl Policy {
 
     /// Whether eviction uses access frequency rather than recency.
     #[inline]
-    pub fn is_lfu(self) -> bool {
+    pub(crate) fn is_lfu(self) -> bool {
         matches!(self, Self::VolatileLfu | Self::AllkeysLfu)
     }
 
     /// Whether the least recently modified keys are evicted, however often they are read.
-    pub fn is_lrm(self) -> bool {
+    pub(crate) fn is_lrm(self) -> bool {
         matches!(self, Self::VolatileLrm | Self::AllkeysLrm)
     }
 
-    pub fn is_random(self) -> bool {
+    pub(crate) fn is_random(self) -> bool {
         matches!(self, Self::VolatileRandom | Self::AllkeysRandom)
     }
 
     /// Whether eviction learns from the workload how to weigh recency and frequency.
-    pub fn is_adaptive(self) -> bool {
+    pub(crate) fn is_adaptive(self) -> bool {
         matches!(self, Self::VolatileAdaptive | Self::AllkeysAdaptive)
     }
 

@@ -16,7 +16,7 @@ const SIZES: [(&str, i64); 8] = [
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub(crate) enum Kind {
     Number {
         min: i64,
         max: i64,
@@ -58,7 +58,7 @@ pub enum ValueError {
 }
 
 impl Kind {
-    pub fn placeholder(self) -> &'static str {
+    pub(crate) fn placeholder(self) -> &'static str {
         match self {
             Self::Number { .. } => "number",
             Self::Bytes { .. } => "bytes",
@@ -70,7 +70,7 @@ impl Kind {
     }
 
     /// Parses a value. A choice becomes its index, and yes and no become 1 and 0.
-    pub fn parse(self, text: &str) -> Result<i64, ValueError> {
+    pub(crate) fn parse(self, text: &str) -> Result<i64, ValueError> {
         let within = |number: i64, min: i64, max: i64| match (min..=max).contains(&number) {
             true => Ok(number),
             false => Err(ValueError::OutOfRange { min, max }),
@@ -113,7 +113,7 @@ impl Kind {
 }
 
 /// Parses a size with one of Redis's suffixes: `1k` is 1000 and `1kb` is 1024 bytes.
-pub fn parse_bytes(text: &str) -> Option<i64> {
+pub(crate) fn parse_bytes(text: &str) -> Option<i64> {
     parse_scaled(text, &SIZES)?.try_into().ok()
 }
 

@@ -36,7 +36,7 @@ use smallvec::SmallVec;
 use super::{CommandId, command_count, spec};
 use crate::base::attachment::{Attachment, AttachmentId};
 use crate::engine::base::reply::Protocol;
-pub use preview::{Preview, Previews};
+pub(crate) use preview::{Preview, Previews};
 
 #[derive(Archive, Serialize, Clone, Debug, Default)]
 pub struct Batch {
@@ -111,7 +111,7 @@ pub struct Called {
     pub id: CommandId,
     /// Whether the name was sent in upper case, judging by its first letter. A mixed-case name is
     /// therefore displayed in a single case.
-    pub in_capitals: bool,
+    pub(crate) in_capitals: bool,
 }
 
 impl Called {
@@ -240,12 +240,12 @@ impl Batch {
         self.offered = attachments;
     }
 
-    pub fn attached(&self) -> &[Attachment] {
+    pub(crate) fn attached(&self) -> &[Attachment] {
         &self.attached
     }
 
     /// Takes the attachments that belong to the archive.
-    pub fn take_attached(&mut self) -> Vec<Attachment> {
+    pub(crate) fn take_attached(&mut self) -> Vec<Attachment> {
         std::mem::take(&mut self.attached)
     }
 
@@ -313,7 +313,7 @@ impl Batch {
     }
 
     #[inline]
-    pub fn attached_bytes(&self) -> usize {
+    pub(crate) fn attached_bytes(&self) -> usize {
         self.attached.iter().map(|attachment| attachment.buffer.len()).sum()
     }
 
@@ -399,7 +399,7 @@ impl ArchivedBatch {
     }
 
     /// Validates the archive, and returns the ids and lengths of its attachments in order.
-    pub fn read_names(bytes: &[u8]) -> Result<Vec<(AttachmentId, usize)>, BatchError> {
+    pub(crate) fn read_names(bytes: &[u8]) -> Result<Vec<(AttachmentId, usize)>, BatchError> {
         let batch = rkyv::access::<ArchivedBatch, rkyv::rancor::Failure>(bytes)
             .map_err(|_| BatchError::Archive)?;
         batch.validate_shape()
@@ -456,7 +456,7 @@ impl ArchivedBatch {
     }
 
     /// Like [`Self::commands`], for a batch with attachments. `attached` must hold all of them.
-    pub fn commands_with<'a>(bytes: &'a [u8], attached: &'a [Attachment]) -> Commands<'a> {
+    pub(crate) fn commands_with<'a>(bytes: &'a [u8], attached: &'a [Attachment]) -> Commands<'a> {
         Self::parts(bytes, attached).1
     }
 }
@@ -478,11 +478,11 @@ pub struct Command<'a> {
     /// The client that sent the command, if the command creates session state.
     pub caller: Option<Caller>,
     /// If the command starts a transaction, the number of following commands that belong to it.
-    pub group: Option<u32>,
+    pub(crate) group: Option<u32>,
     /// Client properties that affect how the command runs.
-    pub sender: Sender<'a>,
+    pub(crate) sender: Sender<'a>,
     /// Whether the command name was sent in upper case.
-    pub in_capitals: bool,
+    pub(crate) in_capitals: bool,
 }
 
 impl<'a> Command<'a> {
@@ -495,7 +495,7 @@ impl<'a> Command<'a> {
 
     /// An empty command for [`Commands::read_into`] to fill.
     #[inline(always)]
-    pub fn blank() -> Self {
+    pub(crate) fn blank() -> Self {
         Self::new(CommandId(0), 0, Arguments::new())
     }
 
@@ -505,7 +505,7 @@ impl<'a> Command<'a> {
         if self.in_capitals { name.to_ascii_uppercase().into() } else { name.into() }
     }
 
-    pub fn called(&self) -> Called {
+    pub(crate) fn called(&self) -> Called {
         Called { id: self.id, in_capitals: self.in_capitals }
     }
 }
@@ -514,7 +514,7 @@ impl<'a> Commands<'a> {
     /// Reads the next command into a blank one. `Command` is large: returning it by value would
     /// cost about as much as reading it.
     #[inline(always)]
-    pub fn read_into(&mut self, command: &mut Command<'a>) -> Option<()> {
+    pub(crate) fn read_into(&mut self, command: &mut Command<'a>) -> Option<()> {
         let (head, rest) = self.shape.split_first()?;
         let (argc, rest) = rest.split_first().expect("invariant: validated shape");
         let (lens, rest) = rest.split_at(argc.to_native() as usize);
@@ -583,14 +583,14 @@ impl<'a> Commands<'a> {
     }
 
     /// Skips the next command, including its transaction if it starts one.
-    pub fn skip_next(&mut self) {
+    pub(crate) fn skip_next(&mut self) {
         if let Some(Command { group: Some(count), .. }) = self.next() {
             self.take(count as usize).for_each(drop);
         }
     }
 
     /// Moves the next `count` commands, including their transactions, to the end of `to`.
-    pub fn move_next(&mut self, count: usize, to: &mut Batch) {
+    pub(crate) fn move_next(&mut self, count: usize, to: &mut Batch) {
         let Self { shape, blob, attached } = *self;
         (0..count).for_each(|_| self.skip_next());
         to.shape.extend_from_slice(&shape[..shape.len() - self.shape.len()]);
@@ -601,19 +601,19 @@ impl<'a> Commands<'a> {
     /// A cheap guess at whether several commands remain: true if `shape` is long enough for two
     /// commands with two arguments each.
     #[inline]
-    pub fn may_be_several(&self) -> bool {
+    pub(crate) fn may_be_several(&self) -> bool {
         self.shape.len() >= 8
     }
 
     /// A position in the batch, counted from its end.
     #[inline]
-    pub fn remaining_words(&self) -> usize {
+    pub(crate) fn remaining_words(&self) -> usize {
         self.shape.len()
     }
 
     /// Skims the remaining commands, including those of transactions.
     #[inline]
-    pub fn previews(&self) -> Previews<'a> {
+    pub(crate) fn previews(&self) -> Previews<'a> {
         Previews { shape: self.shape, blob: self.blob }
     }
 }

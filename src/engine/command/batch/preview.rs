@@ -6,16 +6,16 @@ use super::{ATTACHED, ID_BYTES, marked_arguments};
 use crate::engine::command::CommandId;
 
 /// See [`super::Commands::previews`].
-pub struct Previews<'a> {
+pub(crate) struct Previews<'a> {
     pub(super) shape: &'a [u32_le],
     pub(super) blob: &'a [u8],
 }
 
 /// A command whose marks are ignored.
 #[derive(Clone, Copy)]
-pub struct Preview<'a> {
-    pub id: CommandId,
-    pub database: u8,
+pub(crate) struct Preview<'a> {
+    pub(crate) id: CommandId,
+    pub(crate) database: u8,
     lens: &'a [u32_le],
     blob: &'a [u8],
 }
@@ -32,7 +32,7 @@ fn stored_len(len: &u32_le) -> usize {
 impl Previews<'_> {
     /// See [`super::Commands::remaining_words`].
     #[inline]
-    pub fn remaining_words(&self) -> usize {
+    pub(crate) fn remaining_words(&self) -> usize {
         self.shape.len()
     }
 }
@@ -54,7 +54,7 @@ impl<'a> Iterator for Previews<'a> {
 impl<'a> Preview<'a> {
     /// The arguments. An attachment is represented by its id.
     #[inline(always)]
-    pub fn arguments(&self) -> impl ExactSizeIterator<Item = &'a [u8]> + use<'a> {
+    pub(crate) fn arguments(&self) -> impl ExactSizeIterator<Item = &'a [u8]> + use<'a> {
         let mut blob = self.blob;
         self.lens.iter().map(move |len| {
             let argument;

@@ -14,7 +14,7 @@ use crate::engine::base::number::parse_integer;
 bitflags! {
     /// How a command accesses a key: one of the first four flags, plus what it does with the value.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-    pub struct KeyAccess: u8 {
+    pub(crate) struct KeyAccess: u8 {
         /// The command does not modify the value, but may change metadata.
         const RO = 1;
         const RW = 1 << 1;
@@ -33,7 +33,7 @@ bitflags! {
 
 impl KeyAccess {
     /// The flag names, in the order of COMMAND GETKEYSANDFLAGS.
-    pub const NAMES: [(Self, &'static str); 8] = [
+    pub(crate) const NAMES: [(Self, &'static str); 8] = [
         (Self::RO, "RO"),
         (Self::RW, "RW"),
         (Self::OW, "OW"),
@@ -45,16 +45,16 @@ impl KeyAccess {
     ];
 
     /// Whether the user needs permission to read the key.
-    pub fn reads(self) -> bool {
+    pub(crate) fn reads(self) -> bool {
         self.contains(Self::ACCESS)
     }
 
     /// Whether the user needs permission to write the key.
-    pub fn writes(self) -> bool {
+    pub(crate) fn writes(self) -> bool {
         self.intersects(Self::UPDATE.union(Self::INSERT).union(Self::DELETE))
     }
 
-    pub fn names(self) -> impl Iterator<Item = &'static str> {
+    pub(crate) fn names(self) -> impl Iterator<Item = &'static str> {
         let all = Self::NAMES.into_iter();
         all.filter(move |(flag, _)| self.contains(*flag)).map(|(_, name)| name)
     }
@@ -65,41 +65,41 @@ pub(crate) mod access {
     use super::KeyAccess;
 
     /// Reads only metadata.
-    pub const LOOK: KeyAccess = KeyAccess::RO;
-    pub const READ: KeyAccess = KeyAccess::RO.union(KeyAccess::ACCESS);
-    pub const OVERWRITE: KeyAccess = KeyAccess::OW.union(KeyAccess::UPDATE);
+    pub(crate) const LOOK: KeyAccess = KeyAccess::RO;
+    pub(crate) const READ: KeyAccess = KeyAccess::RO.union(KeyAccess::ACCESS);
+    pub(crate) const OVERWRITE: KeyAccess = KeyAccess::OW.union(KeyAccess::UPDATE);
     /// Creates a key that does not exist.
-    pub const MAKE: KeyAccess = KeyAccess::OW.union(KeyAccess::INSERT);
-    pub const REMOVE: KeyAccess = KeyAccess::RM.union(KeyAccess::DELETE);
-    pub const READ_REMOVE: KeyAccess = REMOVE.union(KeyAccess::ACCESS);
-    pub const UPDATE: KeyAccess = KeyAccess::RW.union(KeyAccess::UPDATE);
-    pub const READ_UPDATE: KeyAccess = UPDATE.union(KeyAccess::ACCESS);
-    pub const INSERT: KeyAccess = KeyAccess::RW.union(KeyAccess::INSERT);
-    pub const READ_INSERT: KeyAccess = INSERT.union(KeyAccess::ACCESS);
+    pub(crate) const MAKE: KeyAccess = KeyAccess::OW.union(KeyAccess::INSERT);
+    pub(crate) const REMOVE: KeyAccess = KeyAccess::RM.union(KeyAccess::DELETE);
+    pub(crate) const READ_REMOVE: KeyAccess = REMOVE.union(KeyAccess::ACCESS);
+    pub(crate) const UPDATE: KeyAccess = KeyAccess::RW.union(KeyAccess::UPDATE);
+    pub(crate) const READ_UPDATE: KeyAccess = UPDATE.union(KeyAccess::ACCESS);
+    pub(crate) const INSERT: KeyAccess = KeyAccess::RW.union(KeyAccess::INSERT);
+    pub(crate) const READ_INSERT: KeyAccess = INSERT.union(KeyAccess::ACCESS);
     /// Removes a part of the value.
-    pub const DELETE: KeyAccess = KeyAccess::RW.union(KeyAccess::DELETE);
+    pub(crate) const DELETE: KeyAccess = KeyAccess::RW.union(KeyAccess::DELETE);
     /// Moves a part of the value to the client or elsewhere.
-    pub const TAKE: KeyAccess = DELETE.union(KeyAccess::ACCESS);
+    pub(crate) const TAKE: KeyAccess = DELETE.union(KeyAccess::ACCESS);
     /// Reads the value, and may cache a result in it.
-    pub const READ_AND_CACHE: KeyAccess = KeyAccess::RW.union(KeyAccess::ACCESS);
+    pub(crate) const READ_AND_CACHE: KeyAccess = KeyAccess::RW.union(KeyAccess::ACCESS);
 }
 
 /// Describes one group of keys among a command's arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct KeySpec {
-    pub begin: Begin,
-    pub find: Find,
+pub(crate) struct KeySpec {
+    pub(crate) begin: Begin,
+    pub(crate) find: Find,
     /// `None` if these arguments are channel names.
-    pub access: Option<KeyAccess>,
+    pub(crate) access: Option<KeyAccess>,
     /// The actual access depends on other arguments and may be narrower.
-    pub is_variable: bool,
+    pub(crate) is_variable: bool,
     /// The specification may miss keys.
-    pub is_incomplete: bool,
+    pub(crate) is_incomplete: bool,
 }
 
 /// How to find the first key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Begin {
+pub(crate) enum Begin {
     Index(i16),
     /// After this keyword. The search starts at the given position, counted from the end if
     /// negative.
@@ -109,7 +109,7 @@ pub enum Begin {
 
 /// How to find the remaining keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Find {
+pub(crate) enum Find {
     /// Up to `last`, counted from the first key, or from the end if negative. If `last` is -1 and
     /// `limit` is above 1, only the first `1 / limit` of the remaining arguments are keys.
     Range {
@@ -135,52 +135,52 @@ impl KeySpec {
     }
 
     /// The key at a position, counted from 1 after the name.
-    pub const fn at(position: i16, access: KeyAccess) -> Self {
+    pub(crate) const fn at(position: i16, access: KeyAccess) -> Self {
         Self::new(Begin::Index(position), ONE, access)
     }
 
     /// All arguments from a position on.
-    pub const fn rest(position: i16, access: KeyAccess) -> Self {
+    pub(crate) const fn rest(position: i16, access: KeyAccess) -> Self {
         Self::new(Begin::Index(position), TO_END, access)
     }
 
     /// A key count at a position, followed by the keys.
-    pub const fn counted(position: i16, access: KeyAccess) -> Self {
+    pub(crate) const fn counted(position: i16, access: KeyAccess) -> Self {
         Self::new(Begin::Index(position), Find::Number, access)
     }
 
     /// A key count at a position, followed by key-value pairs.
-    pub const fn counted_pairs(position: i16, access: KeyAccess) -> Self {
+    pub(crate) const fn counted_pairs(position: i16, access: KeyAccess) -> Self {
         Self::new(Begin::Index(position), Find::NumberOfPairs, access)
     }
 
     /// The key after an option. The search for the option begins at `start`.
-    pub const fn option(arg: &'static str, start: i16, access: KeyAccess) -> Self {
+    pub(crate) const fn option(arg: &'static str, start: i16, access: KeyAccess) -> Self {
         Self::new(Begin::Keyword(arg, start), ONE, access)
     }
 
     /// All arguments after a final option. The search begins at the end.
-    pub const fn last_option(arg: &'static str, access: KeyAccess) -> Self {
+    pub(crate) const fn last_option(arg: &'static str, access: KeyAccess) -> Self {
         Self::new(Begin::Keyword(arg, -2), TO_END, access)
     }
 
     /// The keys after STREAMS, which are followed by as many ids.
-    pub const fn streams(start: i16) -> Self {
+    pub(crate) const fn streams(start: i16) -> Self {
         Self::new(Begin::Keyword("STREAMS", start), HALF, access::READ)
     }
 
     /// Keys that only the command itself can find.
-    pub const fn unknown(access: KeyAccess) -> Self {
+    pub(crate) const fn unknown(access: KeyAccess) -> Self {
         Self::new(Begin::Unknown, Find::Unknown, access)
     }
 
     /// Marks the access as dependent on other arguments. `access` is the widest case.
-    pub const fn variable(mut self) -> Self {
+    pub(crate) const fn variable(mut self) -> Self {
         self.is_variable = true;
         self
     }
 
-    pub const fn incomplete(mut self) -> Self {
+    pub(crate) const fn incomplete(mut self) -> Self {
         self.is_incomplete = true;
         self
     }
@@ -227,11 +227,11 @@ impl KeySpec {
 }
 
 /// Finds a command's keys and their access flags when key specifications cannot.
-pub type KeyFinder = fn(&[&[u8]]) -> Vec<(usize, KeyAccess)>;
+pub(crate) type KeyFinder = fn(&[&[u8]]) -> Vec<(usize, KeyAccess)>;
 
 /// The positions and access flags of the keys in `argv`, which starts with the command name, as
 /// COMMAND GETKEYSANDFLAGS reports them. [`used_keys`] is exact.
-pub fn key_accesses(spec: &CommandSpec, argv: &[&[u8]]) -> Vec<(usize, KeyAccess)> {
+pub(crate) fn key_accesses(spec: &CommandSpec, argv: &[&[u8]]) -> Vec<(usize, KeyAccess)> {
     let spec = argv.get(1).and_then(|name| spec.subcommand(name)).unwrap_or(spec);
     if let Some(find) = spec.key_finder {
         return find(argv);
@@ -247,7 +247,7 @@ pub fn key_accesses(spec: &CommandSpec, argv: &[&[u8]]) -> Vec<(usize, KeyAccess
 /// Like [`key_accesses`], but includes every key that the command really uses. A specification
 /// takes the first argument that looks like its keyword, although that may be the value of another
 /// option, or be overridden by a later one.
-pub fn used_keys(spec: &CommandSpec, argv: &[&[u8]]) -> Vec<(usize, KeyAccess)> {
+pub(crate) fn used_keys(spec: &CommandSpec, argv: &[&[u8]]) -> Vec<(usize, KeyAccess)> {
     match spec.key_specs {
         [KeySpec { begin: Begin::Keyword("STREAMS", _), .. }] => stream_keys(argv),
         [_, KeySpec { begin: Begin::Keyword("STORE", start), .. }, ..] => {
@@ -289,7 +289,7 @@ pub fn keys_of(spec: &CommandSpec, argv: &[&[u8]]) -> Vec<usize> {
 
 impl CommandSpec {
     /// The key specifications, as COMMAND shows them.
-    pub fn key_specs(&self) -> Vec<KeySpec> {
+    pub(crate) fn key_specs(&self) -> Vec<KeySpec> {
         match self.key_specs {
             [] => self.range().into_iter().collect(),
             specs => specs.to_vec(),
@@ -335,7 +335,7 @@ pub(in crate::engine) enum KeyLayout {
 }
 
 impl KeyLayout {
-    pub fn of(spec: &CommandSpec) -> Self {
+    pub(crate) fn of(spec: &CommandSpec) -> Self {
         let has_keys = |spec: &CommandSpec| !spec.key_specs().is_empty();
         match spec.keys == Keys::FIRST && spec.key_specs().len() == 1 {
             true => Self::First,

@@ -17,7 +17,7 @@ use crate::engine::types::containers::lookup::MemberProbes;
 const ARGUMENTS_MAX: usize = 128;
 
 /// The commands of a batch, prefetched up to [`WARM_RUN`] at a time.
-pub struct Prefetched<'a> {
+pub(crate) struct Prefetched<'a> {
     pub(in crate::engine) commands: Commands<'a>,
     /// The [`Commands::remaining_words`] at the first command that has not been prefetched.
     cold_arguments: usize,
@@ -28,7 +28,7 @@ pub struct Prefetched<'a> {
 }
 
 impl<'a> Prefetched<'a> {
-    pub fn new(commands: Commands<'a>) -> Self {
+    pub(crate) fn new(commands: Commands<'a>) -> Self {
         Self { cold_arguments: usize::MAX, ..Self::never(commands) }
     }
 
@@ -38,12 +38,12 @@ impl<'a> Prefetched<'a> {
     }
 
     /// See [`Commands::skip_next`].
-    pub fn skip_next(&mut self) {
+    pub(crate) fn skip_next(&mut self) {
         self.commands.skip_next();
     }
 
     /// See [`Commands::move_next`].
-    pub fn move_next(&mut self, count: usize, to: &mut Batch) {
+    pub(crate) fn move_next(&mut self, count: usize, to: &mut Batch) {
         self.commands.move_next(count, to);
     }
 

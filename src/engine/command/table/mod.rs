@@ -53,23 +53,23 @@ struct Table {
 
 /// Properties precomputed from a [`CommandSpec`].
 pub(in crate::engine) struct Traits {
-    pub spec: &'static CommandSpec,
+    pub(crate) spec: &'static CommandSpec,
     id: CommandId,
     /// The position of the first subcommand in `stats`, or 0 if there are none.
     subcommands_at: u16,
-    pub is_brief: bool,
+    pub(crate) is_brief: bool,
     cost: Cost,
     /// Whether a single call can exceed a memory or work budget.
-    pub is_heavy: bool,
+    pub(crate) is_heavy: bool,
     /// Whether the node must make room before a call. A script makes room as it goes.
-    pub may_allocate: bool,
-    pub key_layout: KeyLayout,
+    pub(crate) may_allocate: bool,
+    pub(crate) key_layout: KeyLayout,
 }
 
 impl Traits {
     /// See [`stat_slot`].
     #[inline(always)]
-    pub fn stat_slot(&self, next: Option<&&[u8]>) -> u16 {
+    pub(crate) fn stat_slot(&self, next: Option<&&[u8]>) -> u16 {
         match self.subcommands_at {
             0 => self.id.0,
             at => slot_of_subcommand(self.id, at, next),
@@ -212,7 +212,7 @@ pub fn spec(id: CommandId) -> &'static CommandSpec {
 
 /// Whether the command is too fast to be worth timing individually.
 #[inline]
-pub fn brief(id: CommandId) -> bool {
+pub(crate) fn brief(id: CommandId) -> bool {
     traits(id).is_brief
 }
 
@@ -234,7 +234,7 @@ pub(in crate::engine) fn traits(id: CommandId) -> &'static Traits {
 
 /// The statistics slot for a command, or for its subcommand if `next` names one.
 #[inline(always)]
-pub fn stat_slot(id: CommandId, next: Option<&&[u8]>) -> u16 {
+pub(crate) fn stat_slot(id: CommandId, next: Option<&&[u8]>) -> u16 {
     traits(id).stat_slot(next)
 }
 
@@ -247,12 +247,12 @@ fn slot_of_subcommand(id: CommandId, at: u16, next: Option<&&[u8]>) -> u16 {
     position.map_or(id.0, |position| at + position as u16)
 }
 
-pub fn stat_count() -> usize {
+pub(crate) fn stat_count() -> usize {
     TABLE.stats.len()
 }
 
 /// The name of the command or subcommand that a slot counts, as in `config|get`.
-pub fn stat_name(slot: usize) -> String {
+pub(crate) fn stat_name(slot: usize) -> String {
     match TABLE.stats[slot] {
         (spec, None) => spec.name.to_owned(),
         (spec, Some(subcommand)) => format!("{}|{}", spec.name, subcommand.name),

@@ -17,7 +17,7 @@ mod recorded;
 mod tests;
 pub(in crate::engine) mod whole;
 
-pub use crate::engine::keyspace::effects::{Effects, Recorded};
+pub(crate) use crate::engine::keyspace::effects::{Effects, Recorded};
 
 use crate::engine::command::{CommandSpec, Edit, Effect};
 use crate::engine::keyspace::{Change, Journal, Keyspace, Note, Removed};
@@ -27,19 +27,19 @@ use crate::numbers::Millis;
 #[derive(Clone, Copy, Default)]
 pub(in crate::engine) struct Cause<'a> {
     /// `None` for the engine's own work, such as expiry.
-    pub spec: Option<&'static CommandSpec>,
-    pub arguments: &'a [&'a [u8]],
-    pub reply: &'a [u8],
-    pub now_ms: Millis,
+    pub(crate) spec: Option<&'static CommandSpec>,
+    pub(crate) arguments: &'a [&'a [u8]],
+    pub(crate) reply: &'a [u8],
+    pub(crate) now_ms: Millis,
 }
 
 impl Cause<'_> {
-    pub fn effect(&self) -> Option<Effect> {
+    pub(crate) fn effect(&self) -> Option<Effect> {
         let spec = self.spec?;
         self.arguments.first().and_then(|name| spec.subcommand(name)).unwrap_or(spec).effect
     }
 
-    pub fn has_failed(&self) -> bool {
+    pub(crate) fn has_failed(&self) -> bool {
         self.reply.first() == Some(&b'-')
     }
 }

@@ -11,72 +11,72 @@ use crate::engine::state::replicated::Replicated;
 use crate::numbers::Millis;
 use crate::shard::SlotSet;
 
-pub const MANIFEST: &[u8] = b"mayfly-backup";
+pub(crate) const MANIFEST: &[u8] = b"mayfly-backup";
 
 /// The name and value of a replicated setting that differs from its default.
-pub const SETTING: &[u8] = b"mayfly-setting";
+pub(crate) const SETTING: &[u8] = b"mayfly-setting";
 
 /// The name and rules of an ACL user. Passwords are hashed.
-pub const USER: &[u8] = b"mayfly-user";
+pub(crate) const USER: &[u8] = b"mayfly-user";
 
 /// The one setting that is replicated with the users and is no secret.
-pub const PUBSUB_DEFAULT: &str = "acl-pubsub-default";
+pub(crate) const PUBSUB_DEFAULT: &str = "acl-pubsub-default";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Manifest {
-    pub time_ms: Millis,
-    pub keys: u64,
+pub(crate) struct Manifest {
+    pub(crate) time_ms: Millis,
+    pub(crate) keys: u64,
     /// The highest fencing token so far.
-    pub last_token: u64,
+    pub(crate) last_token: u64,
     /// Whether the cluster had started from a file.
-    pub was_restored: bool,
+    pub(crate) was_restored: bool,
     /// Empty if the cluster is not sharded.
-    pub shard: String,
+    pub(crate) shard: String,
     /// The id that all shards of its cluster share, or 0.
-    pub sharded_cluster: u128,
+    pub(crate) sharded_cluster: u128,
     /// The slots whose keys are all in the file.
-    pub slots: SlotSet,
+    pub(crate) slots: SlotSet,
     /// The number of keys in each of those. Empty if the cluster is not sharded.
-    pub slot_keys: Vec<u64>,
+    pub(crate) slot_keys: Vec<u64>,
     /// The size of the data in memory. Files of version 0.5 lack this and the following fields.
-    pub bytes: u64,
+    pub(crate) bytes: u64,
     /// When the cluster was created.
-    pub created_ms: Millis,
+    pub(crate) created_ms: Millis,
     /// The interval of its scheduled backups, or 0.
-    pub interval_ms: Millis,
-    pub mark: Mark,
+    pub(crate) interval_ms: Millis,
+    pub(crate) mark: Mark,
     /// Files before version 0.7 lack this, the databases and the map.
-    pub lineage: Lineage,
-    pub databases: Vec<Database>,
-    pub map: ShardMap,
+    pub(crate) lineage: Lineage,
+    pub(crate) databases: Vec<Database>,
+    pub(crate) map: ShardMap,
     /// Files before version 0.8 lack this.
-    pub flushes: Option<Flushes>,
+    pub(crate) flushes: Option<Flushes>,
     /// What compression has saved. The file has plain values, so `bytes` holds only if the loader
     /// compresses them again.
-    pub saved_bytes: u64,
+    pub(crate) saved_bytes: u64,
     /// The memory that loading takes besides the data, or 0 if that is little. It is known only
     /// after the last key, and is therefore stored in a [`trailer`].
-    pub largest_element: u64,
+    pub(crate) largest_element: u64,
 }
 
 /// An auxiliary field, up to its value of 8 bytes.
 const TRAILER_START: &[u8] = b"\xfa\x16mayfly-largest-element\x08";
 
 /// A trailer, the EOF opcode and the checksum.
-pub const TAIL_BYTES: usize = TRAILER_START.len() + 8 + 1 + 8;
+pub(crate) const TAIL_BYTES: usize = TRAILER_START.len() + 8 + 1 + 8;
 
-pub fn trailer(largest_element: u64) -> Vec<u8> {
+pub(crate) fn trailer(largest_element: u64) -> Vec<u8> {
     [TRAILER_START, &largest_element.to_le_bytes()].concat()
 }
 
-pub fn read_trailer(tail: &[u8; TAIL_BYTES]) -> u64 {
+pub(crate) fn read_trailer(tail: &[u8; TAIL_BYTES]) -> u64 {
     let value = tail.strip_prefix(TRAILER_START).and_then(<[u8]>::first_chunk);
     value.map_or(0, |it| u64::from_le_bytes(*it))
 }
 
 /// The occasion of a backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Mark {
+pub(crate) enum Mark {
     #[default]
     Regular,
     /// The end of an orderly stop.
@@ -88,7 +88,7 @@ pub enum Mark {
 }
 
 impl Mark {
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Regular => "regular",
             Self::Final => "final",
@@ -97,7 +97,7 @@ impl Mark {
         }
     }
 
-    pub fn named(name: &str) -> Self {
+    pub(crate) fn named(name: &str) -> Self {
         let all = [Self::Final, Self::LastCopy, Self::Snapshot];
         all.into_iter().find(|it| it.name() == name).unwrap_or_default()
     }
@@ -109,7 +109,7 @@ pub(super) fn saved_slots(state: &Replicated) -> Option<SlotSet> {
 }
 
 impl Manifest {
-    pub fn of(state: &Replicated, mark: Mark) -> Self {
+    pub(crate) fn of(state: &Replicated, mark: Mark) -> Self {
         let (keyspace, shard, slots) =
             (&state.keyspace, state.sharding.shard(), saved_slots(state));
         let slot_keys = slots.iter().flat_map(SlotSet::iter).map(|it| keyspace.slot_len(it) as u64);
@@ -135,7 +135,7 @@ impl Manifest {
         }
     }
 
-    pub fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         let numbers = [self.time_ms, self.keys, self.last_token, self.was_restored.into()];
         let slot_keys = Vec::from_iter(self.slot_keys.iter().map(u64::to_string)).join(" ");
         let rest = [
@@ -158,7 +158,7 @@ impl Manifest {
         join(numbers.iter().map(u64::to_string).chain(rest).chain(flushes).chain(saved))
     }
 
-    pub fn decode(value: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(value: &[u8]) -> Option<Self> {
         let strings = split(value)?;
         let text = |at: usize| str::from_utf8(strings.get(at)?).ok();
         let number = |at| text(at)?.parse::<u64>().ok();
@@ -188,7 +188,7 @@ impl Manifest {
     }
 }
 
-pub fn join(strings: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Vec<u8> {
+pub(crate) fn join(strings: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Vec<u8> {
     let mut value = Vec::new();
     for string in strings {
         value.extend((string.as_ref().len() as u32).to_be_bytes());
@@ -197,7 +197,7 @@ pub fn join(strings: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Vec<u8> {
     value
 }
 
-pub fn split(mut value: &[u8]) -> Option<Vec<&[u8]>> {
+pub(crate) fn split(mut value: &[u8]) -> Option<Vec<&[u8]>> {
     let mut strings = Vec::new();
     while !value.is_empty() {
         let (length, rest) = value.split_first_chunk()?;

@@ -8,26 +8,26 @@ use crate::shard::{Claim, View};
 
 /// A database that has keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Database {
-    pub number: u8,
-    pub keys: u64,
+pub(crate) struct Database {
+    pub(crate) number: u8,
+    pub(crate) keys: u64,
     /// The keys that have a TTL.
-    pub volatile: u64,
+    pub(crate) volatile: u64,
     /// Its size in memory.
-    pub bytes: u64,
+    pub(crate) bytes: u64,
     /// All its keys may be evicted, while another database is protected.
-    pub is_cache: bool,
+    pub(crate) is_cache: bool,
     /// The slot of all its keys, unless it is spread.
-    pub slot: Option<u16>,
+    pub(crate) slot: Option<u16>,
 }
 
 impl Database {
-    pub fn all(state: &Replicated) -> Vec<Self> {
+    pub(crate) fn all(state: &Replicated) -> Vec<Self> {
         let describe = |number| Self::of(&state.keyspace, &state.settings, number);
         state.keyspace.numbers().filter_map(describe).collect()
     }
 
-    pub fn of(keyspace: &Keyspace, settings: &Settings, number: u8) -> Option<Self> {
+    pub(crate) fn of(keyspace: &Keyspace, settings: &Settings, number: u8) -> Option<Self> {
         let (policy, rules) = (settings.policy(), &settings.database_rules);
         let has_caches = policy != Policy::Noeviction && !rules.protected().is_empty();
         let KeyCounts { keys, volatile } = keyspace.visible(number);
@@ -44,7 +44,7 @@ impl Database {
         })
     }
 
-    pub fn encode_all(all: &[Self]) -> String {
+    pub(crate) fn encode_all(all: &[Self]) -> String {
         let encode = |&Self { number, keys, volatile, bytes, is_cache, slot }: &Self| {
             let slot = slot.map_or(String::new(), |it| it.to_string());
             format!("{number}/{keys}/{volatile}/{bytes}/{}/{slot}", u8::from(is_cache))
@@ -52,7 +52,7 @@ impl Database {
         Vec::from_iter(all.iter().map(encode)).join(" ")
     }
 
-    pub fn decode_all(text: &str) -> Option<Vec<Self>> {
+    pub(crate) fn decode_all(text: &str) -> Option<Vec<Self>> {
         let decode = |text: &str| {
             let mut parts = text.split('/');
             Some(Self {
@@ -70,14 +70,14 @@ impl Database {
 
 /// The shards of a cluster and their slots. Empty if it is not sharded.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ShardMap {
+pub(crate) struct ShardMap {
     /// Includes those without slots.
-    pub shards: Vec<String>,
-    pub claims: Vec<Claim>,
+    pub(crate) shards: Vec<String>,
+    pub(crate) claims: Vec<Claim>,
 }
 
 impl ShardMap {
-    pub fn of(view: &View) -> Self {
+    pub(crate) fn of(view: &View) -> Self {
         let unclaimed = view.map.unclaimed();
         // Just after a start, the claims of the other shards have yet to arrive.
         let expected = view.members().map(|it| Claim {
@@ -92,18 +92,18 @@ impl ShardMap {
         }
     }
 
-    pub fn decode(shards: &str, claims: &str) -> Option<Self> {
+    pub(crate) fn decode(shards: &str, claims: &str) -> Option<Self> {
         let shards = shards.split_whitespace().map(str::to_owned).collect();
         Some(Self { shards, claims: decode_claims(claims)? })
     }
 }
 
-pub fn encode_claims(claims: &[Claim]) -> String {
+pub(crate) fn encode_claims(claims: &[Claim]) -> String {
     let encode = |Claim { epoch, owner, slots }: &Claim| format!("{owner}/{epoch}/{slots}");
     Vec::from_iter(claims.iter().map(encode)).join(";").replace(',', " ")
 }
 
-pub fn decode_claims(text: &str) -> Option<Vec<Claim>> {
+pub(crate) fn decode_claims(text: &str) -> Option<Vec<Claim>> {
     let decode = |text: &str| {
         let mut parts = text.split('/');
         let (owner, epoch) = (parts.next()?.to_owned(), parts.next()?.parse().ok()?);

@@ -28,7 +28,7 @@ use crate::shard::SlotSet;
 
 /// Uses the keyspace's snapshot iterator. The caller must not start or end another iteration before
 /// the last piece, and must end this one if it aborts.
-pub struct FileWriter {
+pub(crate) struct FileWriter {
     with_member_deadlines: bool,
     has_dropped_member_deadlines: bool,
     out: Writer,
@@ -134,7 +134,7 @@ impl FileWriter {
 
     /// Chooses whether the file includes member TTLs. By default it does not.
     #[must_use]
-    pub fn with_member_deadlines(self, with_member_deadlines: bool) -> Self {
+    pub(crate) fn with_member_deadlines(self, with_member_deadlines: bool) -> Self {
         Self { with_member_deadlines, ..self }
     }
 
@@ -179,7 +179,7 @@ impl FileWriter {
     }
 
     /// Whether any set so far was written without the member TTLs that it has.
-    pub fn has_dropped_member_deadlines(&self) -> bool {
+    pub(crate) fn has_dropped_member_deadlines(&self) -> bool {
         self.has_dropped_member_deadlines
     }
 
@@ -190,7 +190,11 @@ impl FileWriter {
 
     /// The next piece, which is at most `bytes` long and may be empty. Returns `None` after the
     /// last one.
-    pub fn next_piece(&mut self, keyspace: &mut Keyspace, bytes: usize) -> Option<SharedBytes> {
+    pub(crate) fn next_piece(
+        &mut self,
+        keyspace: &mut Keyspace,
+        bytes: usize,
+    ) -> Option<SharedBytes> {
         if self.ready.is_empty() && self.progress == WalkProgress::Walking {
             match self.users.take() {
                 Some((acl, written)) => self.write_users(&acl, written, bytes),

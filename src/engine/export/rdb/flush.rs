@@ -9,12 +9,12 @@ use crate::shard::SlotSet;
 
 /// The tables that one log entry has flushed.
 pub(crate) struct SavedFlush {
-    pub tables: Vec<FlushedReader>,
+    pub(crate) tables: Vec<FlushedReader>,
     /// Those of the shard at the flush.
-    pub slots: Option<SlotSet>,
+    pub(crate) slots: Option<SlotSet>,
     /// The file also gets the current keys of the other databases, so that a cluster can start
     /// from it.
-    pub includes_others: bool,
+    pub(crate) includes_others: bool,
 }
 
 impl SavedFlush {
@@ -24,7 +24,7 @@ impl SavedFlush {
     }
 
     /// A file has one set of slots, so current keys cannot be added once slots have moved.
-    pub fn is_consistent_with(&self, state: &Replicated) -> bool {
+    pub(crate) fn is_consistent_with(&self, state: &Replicated) -> bool {
         !self.includes_others || self.slots == saved_slots(state)
     }
 

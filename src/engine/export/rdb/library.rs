@@ -9,7 +9,7 @@ use crate::engine::base::rdb::{Bytes, Input, RdbError, Result, VERSION, Writer, 
 const FUNCTION: u8 = 245;
 
 /// Builds a payload from the code of these libraries.
-pub fn dump_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
+pub(crate) fn dump_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     let mut writer = Writer::default();
     for code in codes {
         writer.raw(&[FUNCTION]);
@@ -19,12 +19,13 @@ pub fn dump_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
 }
 
 /// Extracts each library's code from a payload made by [`dump_libraries`] or by Redis.
-pub fn load_libraries(payload: &[u8]) -> Result<Vec<Vec<u8>>> {
+#[cfg(test)]
+pub(crate) fn load_libraries(payload: &[u8]) -> Result<Vec<Vec<u8>>> {
     load_libraries_within(payload, usize::MAX)
 }
 
 /// Like [`load_libraries`], but limited to `room` bytes of memory.
-pub fn load_libraries_within(payload: &[u8], room: usize) -> Result<Vec<Vec<u8>>> {
+pub(crate) fn load_libraries_within(payload: &[u8], room: usize) -> Result<Vec<Vec<u8>>> {
     let mut input = Input::within(body_of(payload)?.0, room);
     let mut codes = Vec::new();
     while !input.is_empty() {

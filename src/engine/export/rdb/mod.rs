@@ -18,9 +18,9 @@ mod file_writer;
 pub(crate) mod flush;
 mod library;
 
-pub use crate::engine::base::rdb::{FOOTER_BYTES, FieldDeadlines, RdbError};
-pub use file_writer::FileWriter;
-pub use library::{dump_libraries, load_libraries, load_libraries_within};
+pub(crate) use crate::engine::base::rdb::{FOOTER_BYTES, FieldDeadlines, RdbError};
+pub(crate) use file_writer::FileWriter;
+pub(crate) use library::{dump_libraries, load_libraries_within};
 
 use std::borrow::Cow;
 
@@ -33,7 +33,7 @@ use crate::engine::types::value::{TYPES, Value, ValueRef};
 
 /// A decoded value.
 #[derive(Debug)]
-pub enum Loaded<'a> {
+pub(crate) enum Loaded<'a> {
     /// A string, which can be as long as the payload and is therefore borrowed unless it had to be
     /// decoded.
     String(Cow<'a, [u8]>),
@@ -50,21 +50,16 @@ impl From<Loaded<'_>> for Value {
 }
 
 /// Serializes a value with its type, version and checksum.
-pub fn dump<'a>(value: impl Into<ValueRef<'a>>) -> Vec<u8> {
+pub(crate) fn dump<'a>(value: impl Into<ValueRef<'a>>) -> Vec<u8> {
     let value = value.into();
     value.newer_dump().unwrap_or_else(|| value.dump_as(FieldDeadlines::Redis, VERSION))
 }
 
 /// Converts a payload from [`dump`] for Valkey, which accepts those of Redis 7.0 but has its own
 /// encoding for hashes with field TTLs. Returns `None` if no conversion is needed.
-pub fn for_valkey(payload: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn for_valkey(payload: &[u8]) -> Option<Vec<u8>> {
     payload.first().filter(|first| **first == kind::HASH_METADATA)?;
     Some(load(payload).ok()?.view().dump_as(FieldDeadlines::Valkey, VERSION_VALKEY))
-}
-
-/// The bytes that precede and follow a long string in its [`dump`] payload.
-pub fn around_string(bytes: &[u8]) -> (Vec<u8>, [u8; FOOTER_BYTES]) {
-    around_pieces(bytes.len(), std::iter::once(bytes))
 }
 
 /// Like [`around_string`], for a string of `len` bytes in pieces.
@@ -83,17 +78,17 @@ pub(crate) fn around_pieces(
 }
 
 /// Decodes a payload made by [`dump`] or by Redis.
-pub fn load(payload: &[u8]) -> Result<Value> {
+pub(crate) fn load(payload: &[u8]) -> Result<Value> {
     load_in_place(payload).map(Value::from)
 }
 
 /// Like [`load`], but borrows a string instead of copying it.
-pub fn load_in_place(payload: &[u8]) -> Result<Loaded<'_>> {
+pub(crate) fn load_in_place(payload: &[u8]) -> Result<Loaded<'_>> {
     load_within(payload, usize::MAX)
 }
 
 /// Like [`load_libraries`], but limited to `room` bytes of memory.
-pub fn load_within(payload: &[u8], room: usize) -> Result<Loaded<'_>> {
+pub(crate) fn load_within(payload: &[u8], room: usize) -> Result<Loaded<'_>> {
     load_allowing(payload, Allowance::of(room))
 }
 
@@ -133,13 +128,13 @@ pub(in crate::engine) fn load_allowing(payload: &[u8], allowance: Allowance) -> 
 
 /// A payload of the type [`kind::CONTINUATION`].
 pub(in crate::engine) struct Continuation<'a> {
-    pub code: u8,
-    pub piece: &'a [u8],
-    pub is_last: bool,
+    pub(crate) code: u8,
+    pub(crate) piece: &'a [u8],
+    pub(crate) is_last: bool,
 }
 
 impl<'a> Continuation<'a> {
-    pub fn decode(payload: &'a [u8]) -> Option<Self> {
+    pub(crate) fn decode(payload: &'a [u8]) -> Option<Self> {
         // Spare other types a second checksum.
         payload.first().filter(|first| **first == kind::CONTINUATION)?;
         let [_, code, piece @ .., is_last] = body_of(payload).ok()?.0 else { return None };

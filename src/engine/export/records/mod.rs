@@ -30,47 +30,47 @@ use crate::engine::keyspace::USAGE_BITS;
 use crate::engine::types::data_type::DataType;
 use crate::engine::types::string::StringValue;
 
-pub use read::{Partial, Stamp, read_stamp};
-pub use write::{Bookmark, Layout, Sink, write};
+pub(crate) use read::{Partial, Stamp, read_stamp};
+pub(crate) use write::{Bookmark, Layout, Sink, write};
 
 const VERSION_BITS: u32 = u64::BITS - USAGE_BITS;
 
 #[derive(Archive, Serialize, Default)]
-pub struct Records {
-    pub shape: Vec<u32_le>,
-    pub blob: Vec<u8>,
+pub(crate) struct Records {
+    pub(crate) shape: Vec<u32_le>,
+    pub(crate) blob: Vec<u8>,
 }
 
 impl Records {
     /// Keeps the buffers for the next chunk, unless a long item has enlarged them.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.shape.clear();
         self.blob.clear();
         self.blob.shrink_to(4 * CHUNK_BYTES);
     }
 
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.shape.len() * size_of::<u32_le>() + self.blob.len()
     }
 }
 
 /// The record is the first of its key.
-pub const FIRST: u8 = 1;
+pub(crate) const FIRST: u8 = 1;
 /// More items of the key follow in the next record.
-pub const CONTINUES: u8 = 2;
+pub(crate) const CONTINUES: u8 = 2;
 /// The high bits of the version are the key's usage bits. Only with [`FIRST`].
-pub const USED: u8 = 4;
+pub(crate) const USED: u8 = 4;
 
 /// A value's type and encoding, as stored in a record's head.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Kind {
+pub(crate) struct Kind {
     code: u8,
     encoding: u8,
 }
 
 impl Kind {
     /// A string that has not been changed in place.
-    pub const STRING: Self = Self { code: StringValue::CODE, encoding: 0 };
+    pub(crate) const STRING: Self = Self { code: StringValue::CODE, encoding: 0 };
 
     /// The stored bytes of a compressed string. Only snapshots have it.
     pub(crate) const COMPRESSED: Self = Self { code: StringValue::CODE, encoding: 2 };
@@ -78,10 +78,10 @@ impl Kind {
 
 /// The first word of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Head {
-    pub kind: Kind,
-    pub database: u8,
-    pub flags: u8,
+pub(crate) struct Head {
+    pub(crate) kind: Kind,
+    pub(crate) database: u8,
+    pub(crate) flags: u8,
 }
 
 impl Head {
@@ -90,7 +90,7 @@ impl Head {
     }
 
     /// [`Partial::begin`] validates the kind.
-    pub fn read(words: &mut Words<'_>) -> Result<Self, Malformed> {
+    pub(crate) fn read(words: &mut Words<'_>) -> Result<Self, Malformed> {
         let [code, encoding, database, flags] = words.word()?.to_le_bytes();
         require(flags & !CONTINUES == FIRST | USED || flags & !(FIRST | CONTINUES) == 0)?;
         Ok(Self { kind: Kind { code, encoding }, database, flags })

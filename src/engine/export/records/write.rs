@@ -28,7 +28,7 @@ const BYTES_PER_FIELD_MIN: usize = 64;
 
 /// The variant of the format.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Layout {
+pub(crate) enum Layout {
     /// Each key is written once, with its LRU/LFU data, and long items are split across chunks.
     /// The reader has the dictionaries, so compressed strings are not decoded.
     Snapshot,
@@ -37,7 +37,7 @@ pub enum Layout {
 }
 
 /// Collects records into chunks.
-pub trait Sink {
+pub(crate) trait Sink {
     fn layout(&self) -> Layout;
 
     /// The reader's clock.
@@ -62,7 +62,7 @@ pub trait Sink {
 
 /// Where to resume within a key.
 #[derive(Default)]
-pub struct Bookmark {
+pub(crate) struct Bookmark {
     written: Written,
     next: Position,
 }
@@ -82,7 +82,7 @@ struct Written {
 
 /// Writes a key, or its next part. Returns a bookmark if it stops early, which happens only after
 /// it has made progress and the output has reached `goal` bytes.
-pub fn write(
+pub(crate) fn write(
     output: &mut impl Sink,
     database: u8,
     mut entry: EntryRef<'_>,

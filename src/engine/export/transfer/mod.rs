@@ -22,7 +22,7 @@
 pub(in crate::engine) mod payload;
 mod sender;
 
-pub use sender::{Failure, Sender};
+pub(crate) use sender::{Failure, Sender};
 
 /// Part of every reason for a failure that is due to the target's memory. Tools match on it.
 pub(in crate::engine) const LACKS_MEMORY: &str = "the target shard lacks the memory";

@@ -17,26 +17,26 @@ use crate::engine::base::reply::Reply;
 use crate::engine::base::skew::TargetClock;
 use crate::engine::export::records::{Layout, Records, Sink};
 
-pub const RECORDS: &[u8] = b"RECORDS";
-pub const REPLAY: &[u8] = b"REPLAY";
-pub const GRANT: &[u8] = b"GRANT";
-pub const TOKEN: &[u8] = b"TOKEN";
-pub const DATE: &[u8] = b"DATE";
-pub const MARK: &[u8] = b"MARK";
+pub(crate) const RECORDS: &[u8] = b"RECORDS";
+pub(crate) const REPLAY: &[u8] = b"REPLAY";
+pub(crate) const GRANT: &[u8] = b"GRANT";
+pub(crate) const TOKEN: &[u8] = b"TOKEN";
+pub(crate) const DATE: &[u8] = b"DATE";
+pub(crate) const MARK: &[u8] = b"MARK";
 
 /// Writes an operation whose last arguments are numbers.
-pub fn write(out: &mut Reply, arguments: &[&[u8]], numbers: &[u64]) {
+pub(crate) fn write(out: &mut Reply, arguments: &[&[u8]], numbers: &[u64]) {
     out.array(arguments.len() + numbers.len());
     arguments.iter().for_each(|argument| out.bulk(argument));
     numbers.iter().for_each(|number| out.bulk(itoa::Buffer::new().format(*number).as_bytes()));
 }
 
 /// Reads the header of the next operation, and returns the number of its arguments.
-pub fn read_count(rest: &mut &[u8]) -> Option<usize> {
+pub(crate) fn read_count(rest: &mut &[u8]) -> Option<usize> {
     read_length(rest, b'*')
 }
 
-pub fn read_argument<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+pub(crate) fn read_argument<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     let len = read_length(rest, b'$')?;
     let (argument, after) = rest.split_at_checked(len)?;
     *rest = after.strip_prefix(b"\r\n")?;
@@ -51,10 +51,10 @@ fn read_length(rest: &mut &[u8], prefix: u8) -> Option<usize> {
 }
 
 /// Writes each chunk of records as an operation.
-pub struct RecordSink<'a> {
-    pub records: &'a mut Records,
-    pub out: &'a mut Reply,
-    pub clock: TargetClock,
+pub(crate) struct RecordSink<'a> {
+    pub(crate) records: &'a mut Records,
+    pub(crate) out: &'a mut Reply,
+    pub(crate) clock: TargetClock,
 }
 
 impl Sink for RecordSink<'_> {

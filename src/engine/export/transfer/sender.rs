@@ -29,7 +29,7 @@ const MARK_INTERVAL_MS: Millis = 10;
 
 /// Why the source must abort.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Failure {
+pub(crate) enum Failure {
     #[error("{LACKS_MEMORY}: the slots hold {needed} bytes, and it has room for {room}")]
     TooLarge { needed: usize, room: usize },
     #[error(
@@ -55,7 +55,7 @@ enum Phase {
 
 /// Every call must get the same state, between two entries. While the sender
 /// [is copying](Sender::is_copying), nothing else may use the snapshot iterator.
-pub struct Sender {
+pub(crate) struct Sender {
     slots: SlotSet,
     phase: Phase,
     /// The limit on the effects, and on the preserved keys.
@@ -80,7 +80,7 @@ pub struct Sender {
 
 impl Sender {
     /// `room` is the free memory of the target.
-    pub fn new(state: &Replicated, slots: &SlotSet, room: usize) -> Self {
+    pub(crate) fn new(state: &Replicated, slots: &SlotSet, room: usize) -> Self {
         let keyspace = &state.keyspace;
         let growth = if keyspace.compresses_values() { 0 } else { keyspace.saved_bytes() };
         Self {
@@ -108,22 +108,22 @@ impl Sender {
         Self { clock, ..self }
     }
 
-    pub fn is_copying(&self) -> bool {
+    pub(crate) fn is_copying(&self) -> bool {
         matches!(self.phase, Phase::Copying)
     }
 
     /// Whether all keys have been written.
-    pub fn is_following(&self) -> bool {
+    pub(crate) fn is_following(&self) -> bool {
         matches!(self.phase, Phase::Following)
     }
 
     /// The keys written so far. The bytes are not counted here.
-    pub fn progress(&self) -> Progress {
+    pub(crate) fn progress(&self) -> Progress {
         self.progress
     }
 
     /// The size of the effects that have not been written yet.
-    pub fn recorded_bytes(keyspace: &mut Keyspace) -> usize {
+    pub(crate) fn recorded_bytes(keyspace: &mut Keyspace) -> usize {
         keyspace.migration_effects().map_or(0, |effects| effects.len())
     }
 
@@ -143,13 +143,17 @@ impl Sender {
         if self.is_copying() { bytes / keys.max(left).max(1) * left } else { 0 }
     }
 
-    pub fn take_pieces(&mut self) -> Vec<Vec<u8>> {
+    pub(crate) fn take_pieces(&mut self) -> Vec<Vec<u8>> {
         mem::take(&mut self.pieces)
     }
 
     /// Takes the next step of the snapshot. `bytes_max` limits the buffers, from the step that
     /// begins to copy.
-    pub fn advance(&mut self, keyspace: &mut Keyspace, bytes_max: usize) -> Result<(), Failure> {
+    pub(crate) fn advance(
+        &mut self,
+        keyspace: &mut Keyspace,
+        bytes_max: usize,
+    ) -> Result<(), Failure> {
         match self.phase {
             Phase::Measuring { cursor, bytes, room } => {
                 self.measure(keyspace, cursor, bytes, room)?
@@ -211,7 +215,7 @@ impl Sender {
     }
 
     /// Fails if the target has fallen too far behind.
-    pub fn check(&self, keyspace: &mut Keyspace) -> Result<(), Failure> {
+    pub(crate) fn check(&self, keyspace: &mut Keyspace) -> Result<(), Failure> {
         let has_copied_too_much = self.is_copying()
             && (keyspace.is_walk_aborted()
                 || keyspace.displaced_bytes_beside_largest() > self.bytes_max);
@@ -221,7 +225,11 @@ impl Sender {
 
     /// Writes the keys that have changed before the iterator reached them, unless that takes more
     /// than about `bytes`. Once none is left, writes all effects.
-    pub fn catch_up(&mut self, keyspace: &mut Keyspace, bytes: usize) -> Result<(), Failure> {
+    pub(crate) fn catch_up(
+        &mut self,
+        keyspace: &mut Keyspace,
+        bytes: usize,
+    ) -> Result<(), Failure> {
         self.check(keyspace)?;
         if self.is_copying() {
             for _ in 0..bytes.div_ceil(CHUNK_BYTES) {
@@ -311,7 +319,7 @@ impl Sender {
     }
 
     /// Writes whatever is left. Precondition: the sender is following, and the slots are frozen.
-    pub fn finish(&mut self, state: &mut Replicated) -> Result<(), Failure> {
+    pub(crate) fn finish(&mut self, state: &mut Replicated) -> Result<(), Failure> {
         self.follow(state)?;
         while self.has_locks_left() {
             self.copy_locks(state)?;
@@ -326,7 +334,7 @@ impl Sender {
     }
 
     /// Releases what the sender holds in the keyspace.
-    pub fn end(self, keyspace: &mut Keyspace) {
+    pub(crate) fn end(self, keyspace: &mut Keyspace) {
         if self.is_copying() {
             keyspace.end_walk();
         }

@@ -296,7 +296,7 @@ const ALL_USERS: &str = "O(N) where N is the number of users.";
 const ALL_RULES: &str = "O(N) where N is the number of rules.";
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("acl", -2, Flags::empty(), Handler::Node(NodeCommand::Acl), ACL,
         docs("6.0.0", DEPENDS, "Manages users and their permissions."))
         .touches(State::Administration).costs(Plain).forwards(Forward::Local),

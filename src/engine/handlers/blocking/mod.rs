@@ -18,7 +18,7 @@ use crate::numbers::Millis;
 impl Awaited {
     /// Whether the client might be unblocked now that the key holds `value` (`None` if it was
     /// deleted).
-    pub fn may_be(self, value: Option<ValueRef<'_>>) -> bool {
+    pub(crate) fn may_be(self, value: Option<ValueRef<'_>>) -> bool {
         matches!(
             (self, value),
             (Self::Group, _)
@@ -31,7 +31,7 @@ impl Awaited {
 }
 
 /// The deadline for a timeout in seconds that starts at `now_ms`. A timeout of 0 never expires.
-pub fn deadline_of_seconds(argument: &[u8], now_ms: Millis) -> Result<Millis, CommandError> {
+pub(crate) fn deadline_of_seconds(argument: &[u8], now_ms: Millis) -> Result<Millis, CommandError> {
     let seconds = parse_float(argument).filter(|seconds| !seconds.is_nan());
     let millis = seconds.map(|seconds| (seconds * 1000.0).ceil());
     match millis {
@@ -42,7 +42,7 @@ pub fn deadline_of_seconds(argument: &[u8], now_ms: Millis) -> Result<Millis, Co
 }
 
 /// Like [`deadline_of_seconds`], for a timeout in milliseconds.
-pub fn deadline_of_millis(argument: &[u8], now_ms: Millis) -> Result<Millis, CommandError> {
+pub(crate) fn deadline_of_millis(argument: &[u8], now_ms: Millis) -> Result<Millis, CommandError> {
     let millis = integer(argument);
     let millis =
         millis.map_err(|_| CommandError::text("ERR timeout is not an integer or out of range"))?;
@@ -66,7 +66,7 @@ impl Context<'_> {
     /// If the command is being retried for a blocked client, records what it is about to pop, in
     /// case that must be put back.
     #[inline]
-    pub fn note_taken<K>(&mut self, key: &[u8], elements: impl FnOnce(&K) -> Elements)
+    pub(crate) fn note_taken<K>(&mut self, key: &[u8], elements: impl FnOnce(&K) -> Elements)
     where
         K: for<'a> Readable<Ref<'a> = &'a K> + 'static,
     {

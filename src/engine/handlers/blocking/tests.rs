@@ -12,11 +12,11 @@ use crate::engine::{Engine, Ran};
 use crate::numbers::MemberId;
 
 /// Runs a command in database 0 for a session of member 3. Returns `None` if it blocks.
-pub fn say(engine: &mut Engine, session: u64, line: &str) -> Option<String> {
+pub(crate) fn say(engine: &mut Engine, session: u64, line: &str) -> Option<String> {
     say_in(engine, (3, session), 0, Protocol::Resp2, line)
 }
 
-pub fn say_in(
+pub(crate) fn say_in(
     engine: &mut Engine,
     (member, session): (u64, u64),
     database: u8,
@@ -45,7 +45,7 @@ fn text(bytes: &[u8]) -> String {
 }
 
 /// The clients unblocked since the last call, in order, as `session=reply`.
-pub fn served(engine: &mut Engine) -> String {
+pub(crate) fn served(engine: &mut Engine) -> String {
     let served = engine.take_served();
     let each = served.iter().map(|it| match &it.end {
         WaitEnd::Reply(reply) | WaitEnd::Elements { reply, .. } | WaitEnd::Denied { reply, .. } => {

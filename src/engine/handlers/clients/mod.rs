@@ -113,7 +113,7 @@ const fn docs(summary: &'static str) -> Docs {
 }
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("raft.pause", -2, LOGGED, Keys::NONE, pause,
         docs("Internal: records CLIENT PAUSE and UNPAUSE for all nodes."))
         .since(Feature::ReplicatedPause.level())

@@ -234,7 +234,7 @@ const fn refused(name: &'static str, arity: i16, flags: Flags, since: &'static s
 }
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::node("asking", 1, Flags::FAST, NodeCommand::Asking,
         docs("3.0.0", "O(1)", "Has no effect, because hash slots migrate atomically."))
         .in_categories(Categories::CONNECTION).forwards(Forward::Local),

@@ -146,7 +146,7 @@ const LOGGED: Flags = Flags::of(&[
 ]);
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("raft.compress", -2, LOGGED, Keys::NONE, compress,
         Docs::new("cluster", "1.0.0", "O(N) where N is the length of the values.",
             "Internal: stores the values that the leader has compressed."))

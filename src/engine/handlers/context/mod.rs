@@ -57,7 +57,7 @@ pub struct Context<'a> {
     /// applied or, for a read, of the last applied entry.
     pub keyspace: &'a mut Keyspace,
     /// The single string used by RAFT.WRITE and RAFT.READ, which is not in any database.
-    pub register: &'a mut Vec<u8>,
+    pub(crate) register: &'a mut Vec<u8>,
     /// The cluster-wide settings. Change them with `put_settings`.
     pub settings: &'a mut Settings,
     /// The level of the cluster. Options of later levels are syntax errors.
@@ -83,38 +83,38 @@ pub struct Context<'a> {
 
 /// The fields of [`Replicated`](crate::engine::Replicated) that are not public in [`Context`].
 pub(in crate::engine) struct ReplicatedParts<'a> {
-    pub waiting: &'a mut BlockedClients,
-    pub locks: &'a mut Locks,
-    pub swaps: &'a mut Swaps,
-    pub hotkeys: &'a mut Option<hotkeys::Session>,
-    pub acl: &'a mut Arc<Acl>,
-    pub directory: &'a mut Directory,
-    pub pause: &'a mut Option<Pause>,
-    pub scripts: &'a mut Scripts,
-    pub last_script_time: &'a mut u64,
-    pub history: &'a mut History,
-    pub lineage: &'a mut Lineage,
-    pub flushes: &'a mut Flushes,
+    pub(crate) waiting: &'a mut BlockedClients,
+    pub(crate) locks: &'a mut Locks,
+    pub(crate) swaps: &'a mut Swaps,
+    pub(crate) hotkeys: &'a mut Option<hotkeys::Session>,
+    pub(crate) acl: &'a mut Arc<Acl>,
+    pub(crate) directory: &'a mut Directory,
+    pub(crate) pause: &'a mut Option<Pause>,
+    pub(crate) scripts: &'a mut Scripts,
+    pub(crate) last_script_time: &'a mut u64,
+    pub(crate) history: &'a mut History,
+    pub(crate) lineage: &'a mut Lineage,
+    pub(crate) flushes: &'a mut Flushes,
     /// Call `follow_import` after changing it.
-    pub import: &'a mut Import,
+    pub(crate) import: &'a mut Import,
     /// Change it with `change_shard`.
-    pub sharding: &'a mut Sharding,
-    pub quarantine: &'a mut Quarantine,
-    pub write_panics: &'a mut u64,
+    pub(crate) sharding: &'a mut Sharding,
+    pub(crate) quarantine: &'a mut Quarantine,
+    pub(crate) write_panics: &'a mut u64,
 }
 
 /// Working state of the entry that is running. It derives from the entry, so all nodes agree on it.
 #[derive(Default)]
 pub(in crate::engine) struct CurrentEntry {
     /// The member whose clients sent the batch.
-    pub origin: MemberId,
+    pub(crate) origin: MemberId,
     /// The size of the data when the batch started.
-    pub start_bytes: usize,
+    pub(crate) start_bytes: usize,
     /// The size of the data at which the room that is reserved for the batch ends; 0 without any.
-    pub reserved_end: usize,
-    pub checkpoints: Checkpoints,
+    pub(crate) reserved_end: usize,
+    pub(crate) checkpoints: Checkpoints,
     /// A failure that a command reports to the script that called it, if any.
-    pub incident: Option<Incident>,
+    pub(crate) incident: Option<Incident>,
 }
 
 /// A failure in a command that also aborts the calling script.
@@ -128,60 +128,60 @@ pub(in crate::engine) enum Incident {
 #[derive(Default)]
 pub(in crate::engine) struct Request {
     /// The innermost running command.
-    pub command: CommandId,
+    pub(crate) command: CommandId,
     /// The client of [`Context::session`].
-    pub caller: Option<Caller>,
+    pub(crate) caller: Option<Caller>,
     /// The user of a script or a blocking command, or `None` if it is not checked at apply time.
-    pub user: Option<Arc<User>>,
+    pub(crate) user: Option<Arc<User>>,
     /// The steps that the request has taken.
-    pub work: Work,
+    pub(crate) work: Work,
     /// A lower limit for a script's command, while Lua has borrowed the usual room.
-    pub room_max: Option<usize>,
+    pub(crate) room_max: Option<usize>,
     /// The command comes from an import source, which has already run it.
-    pub is_imported: bool,
+    pub(crate) is_imported: bool,
     /// The command is an effect in a slot migration.
     pub(in crate::engine) is_migrated: bool,
     /// The rules of the server that has sent the command, if it does not come from a client.
-    pub json_dialect: Option<Dialect>,
+    pub(crate) json_dialect: Option<Dialect>,
     /// That server may have `json-auto-create-deep-paths` on.
-    pub may_create_json_paths: bool,
+    pub(crate) may_create_json_paths: bool,
     /// The command has blocked its client instead of replying.
-    pub waits: bool,
+    pub(crate) waits: bool,
     /// The command was blocked and is being retried. It may block again.
-    pub is_retry: bool,
+    pub(crate) is_retry: bool,
     /// The session of a retried command. Locks that the command acquires may be tied to it.
-    pub waiter: Option<SessionId>,
+    pub(crate) waiter: Option<SessionId>,
     /// A new retry time for a blocked command, or `None` to keep the current one.
-    pub next_try_ms: Option<Millis>,
+    pub(crate) next_try_ms: Option<Millis>,
     /// What a retried command pops for its blocked client.
-    pub taken: Option<Taken>,
+    pub(crate) taken: Option<Taken>,
 }
 
 /// The state that differs between nodes. See the fields of [`Engine`](crate::engine::Engine).
 pub(in crate::engine) struct NodeLocal<'a> {
-    pub subscribers: &'a mut Subscribers,
-    pub inbox: &'a mut Inbox,
-    pub tracking: &'a mut Tracking,
-    pub script_log: &'a mut ScriptLog,
-    pub stats: &'a mut EngineStats,
-    pub runtime: &'a mut Runtime,
-    pub read_only_scripts: &'a mut ReadOnlyScripts,
+    pub(crate) subscribers: &'a mut Subscribers,
+    pub(crate) inbox: &'a mut Inbox,
+    pub(crate) tracking: &'a mut Tracking,
+    pub(crate) script_log: &'a mut ScriptLog,
+    pub(crate) stats: &'a mut EngineStats,
+    pub(crate) runtime: &'a mut Runtime,
+    pub(crate) read_only_scripts: &'a mut ReadOnlyScripts,
     /// Its entry timestamp is the same on all nodes.
-    pub script_clock: &'a mut ScriptClock,
-    pub changed: &'a mut Changed,
-    pub crash: &'a fn(Crash),
-    pub panics: &'a mut Panics,
-    pub memory: &'a mut node_memory::NodeMemory,
+    pub(crate) script_clock: &'a mut ScriptClock,
+    pub(crate) changed: &'a mut Changed,
+    pub(crate) crash: &'a fn(Crash),
+    pub(crate) panics: &'a mut Panics,
+    pub(crate) memory: &'a mut node_memory::NodeMemory,
 }
 
 /// The parts of the replicated state that have changed since the node last read them.
 #[derive(Default)]
 pub(in crate::engine) struct Changed {
-    pub settings: bool,
-    pub import: bool,
-    pub shard: bool,
-    pub history: bool,
-    pub passwords: AddedPasswords,
+    pub(crate) settings: bool,
+    pub(crate) import: bool,
+    pub(crate) shard: bool,
+    pub(crate) history: bool,
+    pub(crate) passwords: AddedPasswords,
 }
 
 impl Context<'_> {
@@ -201,20 +201,26 @@ impl Context<'_> {
     /// Raises a keyspace event in the client's database. Precondition: the command's row lists the
     /// event.
     #[inline]
-    pub fn notify(&self, class: EventClasses, event: &'static str, key: &[u8]) {
+    pub(crate) fn notify(&self, class: EventClasses, event: &'static str, key: &[u8]) {
         self.notify_of(class, event, self.database, key);
     }
 
     /// Like [`Context::notify`], in any database.
     #[inline]
-    pub fn notify_of(&self, class: EventClasses, event: &'static str, database: u8, key: &[u8]) {
+    pub(crate) fn notify_of(
+        &self,
+        class: EventClasses,
+        event: &'static str,
+        database: u8,
+        key: &[u8],
+    ) {
         self.check_event(event);
         self.keyspace.notify(class, event, database, key);
     }
 
     /// Like [`Context::notify`], for an event that concerns these hash fields or set members.
     #[inline]
-    pub fn notify_fields<'f>(
+    pub(crate) fn notify_fields<'f>(
         &self,
         class: EventClasses,
         event: &'static str,

@@ -29,7 +29,7 @@ use crate::engine::state::scripts::cache::Scripts;
 pub(in crate::engine) struct Checkpoints {
     /// Outermost first. There are at most two: one for a transaction and one for a script.
     open: Vec<Checkpoint>,
-    pub budget: Budget,
+    pub(crate) budget: Budget,
     /// The part of the request's reply that counts towards its budget.
     pub(super) result_bytes: usize,
     /// Why the whole request must be rolled back. Cleared with the outermost checkpoint.
@@ -70,22 +70,22 @@ struct Administered {
 }
 
 impl Checkpoints {
-    pub fn depth(&self) -> usize {
+    pub(crate) fn depth(&self) -> usize {
         self.open.len()
     }
 
     /// The budget of the request, while it can be rolled back.
-    pub fn budget(&self) -> Option<Budget> {
+    pub(crate) fn budget(&self) -> Option<Budget> {
         (!self.open.is_empty()).then_some(self.budget)
     }
 
     #[inline]
-    pub fn failure(&self) -> Option<Failure> {
+    pub(crate) fn failure(&self) -> Option<Failure> {
         self.failure
     }
 
     /// Marks the whole request as failed, if it can be rolled back.
-    pub fn fail(&mut self, failure: Failure) {
+    pub(crate) fn fail(&mut self, failure: Failure) {
         if !self.open.is_empty() {
             self.failure.get_or_insert(failure);
         }

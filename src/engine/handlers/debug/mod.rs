@@ -138,7 +138,7 @@ fn set_active_expire(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 
 /// A way to crash that cannot be caught.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Crash {
+pub(crate) enum Crash {
     Segfault,
     Kill,
 }
@@ -201,7 +201,7 @@ const fn node(name: &'static str, arity: i16, summary: &'static str) -> CommandS
 }
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("debug", -2, FLAGS, Handler::Node(NodeCommand::Debug), SUBCOMMANDS,
         docs("Provides testing aids, if enable-debug-command allows it."))
         .of_system().touches(State::Administration).costs(Product(cost::union))

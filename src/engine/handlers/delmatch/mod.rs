@@ -160,7 +160,7 @@ fn select(
 const FLAGS: Flags = Flags::of(&[Flags::WRITE, Flags::NOSCRIPT, Flags::NO_MULTI]);
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::node("delmatch", -2, FLAGS, NodeCommand::Delmatch,
         Docs::new("generic", "1.0.0", "O(N) where N is the number of keys in the database.",
             "Deletes the keys that match a pattern, without blocking other clients."))

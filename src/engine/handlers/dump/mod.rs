@@ -185,7 +185,7 @@ const GROW: Flags = Flags::of(&[Flags::WRITE, Flags::DENYOOM]);
 const COST: &str = "O(N) where N is the number of elements and bytes.";
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("dump", 2, Flags::READONLY, Keys::FIRST, dump,
         Docs::new("generic", "2.6.0", COST, "Serialises a value for RESTORE."))
         .takes("key:key#0")

@@ -362,7 +362,7 @@ const PROBE: Flags = Flags::of(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::STALE, Fl
 const EXTEND: Flags = Flags::of(&[Flags::ADMIN, Flags::WRITE, Flags::NOSCRIPT]);
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("raft.extend", 4, EXTEND, Keys::FIRST, extend,
         Docs::new("cluster", "1.0.0", "O(N) where N is the number of elements.",
             "Internal: appends to a collection that is imported in parts."))

@@ -408,7 +408,7 @@ const PER_KEY: &str = "O(N) where N is the number of keys.";
 const ALL_KEYS: &str = "O(N) where N is the number of keys in the database.";
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("copy", -3, GROW, BOTH, copy,
         docs("6.2.0", "O(N) where N is the number of elements.",
             "Copies a key's value and TTL to another key."))

@@ -146,7 +146,7 @@ const fn docs(summary: &'static str) -> Docs {
 }
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("lock", -4, Flags::of(&[Flags::WRITE, Flags::DENYOOM]), Keys::FIRST, lock,
         docs("Acquires or renews a leased lock, and returns its fencing token."))
         .takes("key:key#0 owner:string milliseconds:integer timeout:integer?='WAIT' \

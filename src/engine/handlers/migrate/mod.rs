@@ -15,7 +15,7 @@ use crate::engine::command::{
 };
 
 /// The number of reply elements that RAFT.DUMP returns per key.
-pub const DUMPED_WORDS: usize = 4;
+pub(crate) const DUMPED_WORDS: usize = 4;
 
 /// RAFT.DUMP: for each existing key, returns its name, the index of the log entry that last
 /// modified it, its TTL in milliseconds (0 for none), and its DUMP payload. Does not update LRU/LFU
@@ -81,7 +81,7 @@ const THIRD: Keys = Keys { first: 3, last: 3, step: 1 };
 const COST: &str = "O(N) where N is the number of elements and bytes.";
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::node("migrate", -6, Flags::WRITE.union(Flags::MOVABLE_KEYS),
         NodeCommand::Migrate,
         Docs::new("generic", "2.6.0", COST, "Moves or copies keys to another server."))

@@ -85,7 +85,7 @@ const fn docs(since: &'static str, complexity: &'static str, summary: &'static s
 }
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("object", -2, Flags::empty(), Handler::Engine(object), SUBCOMMANDS,
         docs("2.2.3", "Depends on the subcommand.", "Inspects how values are stored."))
         .costs(Plain).forwards(Forward::Local),

@@ -15,7 +15,7 @@ use crate::engine::state::pubsub::{Topic, forwarding};
 use crate::shard::{self, Refusal, Shard, View};
 
 /// Equal for views from which neither shard can learn anything.
-pub fn view_digest(view: &View) -> i64 {
+pub(crate) fn view_digest(view: &View) -> i64 {
     let ranks: Vec<_> = view.shards.iter().map(|record| (&record.name, record.rank())).collect();
     digest_of(&(ranks, &view.map)) as i64
 }

@@ -11,7 +11,7 @@ pub(crate) mod receiver;
 pub(crate) mod sizes;
 mod unit;
 
-pub use self::bus::view_digest;
+pub(crate) use self::bus::view_digest;
 pub(crate) use self::content::exports_open_users;
 use super::Context;
 use crate::engine::base::error::CommandError;
@@ -146,7 +146,7 @@ const fn sub(
 }
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("raft.shard", -2, READ, Handler::Engine(container), SUBCOMMANDS,
         docs("Internal: reads and changes the state of a shard."))
         .costs(Plain).forwards(Forward::Local),

@@ -18,11 +18,11 @@ const KEYS_PER_STEP: usize = 16_384;
 #[derive(Archive, Serialize, Deserialize)]
 pub(crate) struct Sizes {
     /// The argument for the next step, or 0 after the last.
-    pub cursor: u64,
-    pub capacity: u64,
-    pub eviction: Eviction,
+    pub(crate) cursor: u64,
+    pub(crate) capacity: u64,
+    pub(crate) eviction: Eviction,
     /// Only the slots in which this step has found keys.
-    pub slots: Vec<(u16, SlotSize)>,
+    pub(crate) slots: Vec<(u16, SlotSize)>,
 }
 
 /// The keys that a shard may evict.
@@ -35,11 +35,11 @@ pub(crate) enum Eviction {
 
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, Default)]
 pub(crate) struct SlotSize {
-    pub bytes: u64,
+    pub(crate) bytes: u64,
     /// The part of `bytes` in keys without a TTL.
-    pub persistent: u64,
+    pub(crate) persistent: u64,
     /// The part of `bytes` in locks and protected databases, which are never evicted.
-    pub locks: u64,
+    pub(crate) locks: u64,
 }
 
 /// RAFT.SHARD SIZES cursor: replies with [`Sizes`].

@@ -402,7 +402,7 @@ const SORTS: Categories = Categories::SET
     .union(Categories::DANGEROUS);
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("sort", -2, GROW, Keys::FIRST, sort,
         Docs::new("generic", "1.0.0", COST,
             "Sorts a list, set or sorted set, and can store the result."))

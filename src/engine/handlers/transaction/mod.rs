@@ -70,7 +70,7 @@ const fn docs(since: &'static str, complexity: &'static str, summary: &'static s
 }
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::session("discard", 1, FLAGS, SessionCommand::Discard,
         docs("2.0.0", "O(N) where N is the number of queued commands.",
             "Discards the queued commands of a transaction."))

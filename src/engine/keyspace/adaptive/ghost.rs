@@ -23,7 +23,7 @@ const TICKS_PER_STEP: i64 = 16;
 pub(super) struct Ghosts {
     buckets: Vec<Bucket>,
     /// A key has been evicted. Until then the table takes no memory.
-    pub is_needed: bool,
+    pub(crate) is_needed: bool,
 }
 
 fn fingerprint(id: u64) -> u32 {
@@ -37,7 +37,7 @@ fn bits_of(slot: u32) -> Bits {
 impl Ghosts {
     /// Resizes the table if it is off by more than half. That empties it, because a fingerprint
     /// does not determine a bucket.
-    pub fn fit(&mut self, population: Population) {
+    pub(crate) fn fit(&mut self, population: Population) {
         let bytes = (population.evictable * BYTES_PER_KEY).min(population.bytes / DATA_SHARE);
         let (wanted, len) = (bytes / size_of::<Bucket>(), self.buckets.len());
         if self.is_needed && 2 * wanted.max(len) > 3 * wanted.min(len) {
@@ -51,7 +51,7 @@ impl Ghosts {
     }
 
     /// Adds a key, in place of the least promising one in its bucket.
-    pub fn put(&mut self, id: u64, bits: Bits, now: u32) {
+    pub(crate) fn put(&mut self, id: u64, bits: Bits, now: u32) {
         let promise = |slot: u32| {
             let bits = bits_of(slot);
             (slot != 0, i64::from(bits.counter()) * TICKS_PER_STEP - i64::from(bits.age(now)))
@@ -63,13 +63,13 @@ impl Ghosts {
     }
 
     /// Removes a key and returns its usage bits.
-    pub fn take(&mut self, id: u64) -> Option<Bits> {
+    pub(crate) fn take(&mut self, id: u64) -> Option<Bits> {
         let is_match = |slot: &&mut u32| **slot >> USAGE_BITS == fingerprint(id);
         self.bucket(id)?.iter_mut().find(is_match).map(|slot| bits_of(std::mem::take(slot)))
     }
 
     #[cfg(test)]
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         size_of_val(&self.buckets[..])
     }
 }

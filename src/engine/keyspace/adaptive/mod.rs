@@ -105,12 +105,12 @@ impl Bits {
 /// The amount of data, which sets the pace of the clock and the size of the ghost table.
 #[derive(Clone, Copy)]
 pub(super) struct Population {
-    pub keys: usize,
+    pub(crate) keys: usize,
     /// The keys that the policy may evict.
-    pub evictable: usize,
-    pub bytes: usize,
+    pub(crate) evictable: usize,
+    pub(crate) bytes: usize,
     /// The size at which eviction starts.
-    pub bytes_max: usize,
+    pub(crate) bytes_max: usize,
 }
 
 impl Population {
@@ -138,7 +138,7 @@ impl Adaptive {
     /// Takes over from a policy that now gives an accessed key the usage bits `former_bits`. The
     /// clock starts so far ahead that all existing keys are beyond the horizon. Those that are not
     /// accessed again are therefore evicted first, in the order of their last access.
-    pub fn succeeding(former_bits: u64) -> Self {
+    pub(crate) fn succeeding(former_bits: u64) -> Self {
         // The previous policy's clock is local, and may be a little ahead of the log's.
         const MARGIN: u32 = 16;
         let now = Bits(former_bits as u32).tick() + HORIZON_TICKS + MARGIN;
@@ -146,7 +146,7 @@ impl Adaptive {
     }
 
     /// Resumes at the time that [`Adaptive::clock`] returned. Accepts any number.
-    pub fn from_clock(clock: u64) -> Self {
+    pub(crate) fn from_clock(clock: u64) -> Self {
         let countdown = |shift: u32| (clock >> shift & TICK_KEYS_MAX).max(1);
         Self {
             now: clock as u32 & TICK_MASK,
@@ -159,14 +159,14 @@ impl Adaptive {
     }
 
     /// The state of the logical clock.
-    pub fn clock(&self) -> u64 {
+    pub(crate) fn clock(&self) -> u64 {
         let countdowns = self.evictions_left << COUNTDOWN_BITS | self.insertions_left;
         countdowns << TICK_BITS | u64::from(self.now)
     }
 
     /// Counts an insertion. If it returns true, the caller must call [`Adaptive::tick`].
     #[must_use]
-    pub fn count_insertion(&mut self) -> bool {
+    pub(crate) fn count_insertion(&mut self) -> bool {
         self.insertions_left -= 1;
         self.insertions_left == 0
     }
@@ -174,14 +174,14 @@ impl Adaptive {
     /// Counts an eviction as this many `keys`. If it returns true, the caller must call
     /// [`Adaptive::tick`].
     #[must_use]
-    pub fn count_eviction(&mut self, keys: usize) -> bool {
+    pub(crate) fn count_eviction(&mut self, keys: usize) -> bool {
         self.evictions_left = self.evictions_left.saturating_sub(keys as u64);
         self.ghosts.is_needed = true;
         self.evictions_left == 0
     }
 
     #[cold]
-    pub fn tick(&mut self, population: Population) {
+    pub(crate) fn tick(&mut self, population: Population) {
         let countdown =
             |keys: usize| ((keys / TICKS_PER_TURNOVER) as u64).clamp(TICK_KEYS_MIN, TICK_KEYS_MAX);
         self.insertions_left = countdown(population.capacity());
@@ -193,12 +193,12 @@ impl Adaptive {
     }
 
     /// The usage bits of a key that has this counter now.
-    pub fn with_counter(&self, counter: u8) -> u64 {
+    pub(crate) fn with_counter(&self, counter: u8) -> u64 {
         Bits::new(self.now, counter.into()).0.into()
     }
 
     /// The usage bits for a key that is being inserted. `id` is a hash of its name and database.
-    pub fn inserted(&mut self, id: u64, random: u64) -> u64 {
+    pub(crate) fn inserted(&mut self, id: u64, random: u64) -> u64 {
         if let Some(bits) = self.ghosts.take(id) {
             return self.accessed(bits.0.into(), random);
         }
@@ -208,13 +208,13 @@ impl Adaptive {
     }
 
     /// Remembers a key that was evicted, deleted or has expired.
-    pub fn removed(&mut self, id: u64, bits: u64) {
+    pub(crate) fn removed(&mut self, id: u64, bits: u64) {
         self.ghosts.put(id, Bits(bits as u32), self.now);
     }
 
     /// The usage bits after one more access.
     #[inline]
-    pub fn accessed(&self, bits: u64, random: u64) -> u64 {
+    pub(crate) fn accessed(&self, bits: u64, random: u64) -> u64 {
         // Each attempt adds a quarter of an access, on average.
         let attempt = |counter: u32, random: u64| {
             counter + u32::from(random.leading_zeros() >= counter / STEPS_PER_DOUBLING)
@@ -232,7 +232,7 @@ impl Adaptive {
     }
 
     /// The usage bits after a recent access on another node, which left `theirs` there.
-    pub fn merged(&self, bits: u64, theirs: u64) -> u64 {
+    pub(crate) fn merged(&self, bits: u64, theirs: u64) -> u64 {
         let (old, theirs) = (Bits(bits as u32), Bits(theirs as u32));
         self.change(old, old.decayed(self.now, 0).max(theirs.decayed(self.now, 0)))
     }
@@ -247,19 +247,19 @@ impl Adaptive {
     }
 
     /// Ticks since the last access.
-    pub fn age(&self, bits: u64) -> u32 {
+    pub(crate) fn age(&self, bits: u64) -> u32 {
         Bits(bits as u32).age(self.now)
     }
 
     /// The counter that OBJECT FREQ reports.
-    pub fn counter(&self, bits: u64) -> u64 {
+    pub(crate) fn counter(&self, bits: u64) -> u64 {
         Bits(bits as u32).decayed(self.now, 0).into()
     }
 
     /// Higher scores are evicted first. The top two bits separate forgotten, ranked and protected
     /// keys.
     #[inline]
-    pub fn eviction_score(&self, bits: u64, bytes: impl FnOnce() -> usize) -> u32 {
+    pub(crate) fn eviction_score(&self, bits: u64, bytes: impl FnOnce() -> usize) -> u32 {
         let bits = Bits(bits as u32);
         let rarity = u32::from(!(bits.counter() as u8));
         match bits.age(self.now) {

@@ -122,13 +122,13 @@ impl Model {
     }
 
     /// Adds a key that was accessed in the current tick.
-    pub fn enter(&mut self, bits: Bits) {
+    pub(crate) fn enter(&mut self, bits: Bits) {
         let keys = &mut self.cohort(bits.tick())[class_of(bits.counter())];
         *keys = keys.saturating_add(1);
     }
 
     /// Records an access that changed a key's bits. Precondition: `new` has the current tick.
-    pub fn record_access(&mut self, old: Bits, new: Bits) {
+    pub(crate) fn record_access(&mut self, old: Bits, new: Bits) {
         let (age, class) = (old.age(new.tick()), class_of(old.counter()));
         let keys = &mut self.cohort(new.tick().wrapping_sub(age))[class];
         if age < HORIZON_TICKS && *keys > 0 {
@@ -145,7 +145,7 @@ impl Model {
     }
 
     /// Ages all keys by one tick. Precondition: `now` follows the previous tick.
-    pub fn tick(&mut self, now: u32) {
+    pub(crate) fn tick(&mut self, now: u32) {
         for band in 0..BANDS {
             let entering = *self.cohort(now.wrapping_sub(BAND_STARTS[band]));
             let leaving = *self.cohort(now.wrapping_sub(BAND_STARTS[band + 1]));
@@ -160,7 +160,7 @@ impl Model {
     }
 
     #[cold]
-    pub fn ranks(&self) -> Ranks {
+    pub(crate) fn ranks(&self) -> Ranks {
         let mut ranks = [[0; CLASSES]; BANDS];
         for class in 0..CLASSES {
             let accesses = (CLASS_STARTS[class] as f32 / STEPS_PER_DOUBLING as f32).exp2();
@@ -209,7 +209,7 @@ impl Ranks {
     /// A number of [`Ranks::BITS`] bits that is higher for less valuable keys. Precondition: the
     /// age is within the horizon.
     #[inline]
-    pub fn of(&self, age: u32, counter: u32, bytes: usize) -> u32 {
+    pub(crate) fn of(&self, age: u32, counter: u32, bytes: usize) -> u32 {
         // The bits of a float are close to its logarithm, so this divides by the square root.
         let of_size = ((bytes as f32).to_bits() - 1f32.to_bits()) >> (32 - Self::BITS);
         let of_usage = self.0[usize::from(BAND_OF[age as usize])][class_of(counter)];

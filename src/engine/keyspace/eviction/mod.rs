@@ -39,17 +39,17 @@ const VICTIM_BYTES_MIN: usize = 32;
 
 /// A key to evict.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Victim {
-    pub database: u8,
-    pub key: SmallBytes,
+pub(crate) struct Victim {
+    pub(crate) database: u8,
+    pub(crate) key: SmallBytes,
 }
 
 /// How much to evict, and where.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Shortage {
     /// `None` for all databases that are not protected.
-    pub database: Option<u8>,
-    pub bytes: usize,
+    pub(crate) database: Option<u8>,
+    pub(crate) bytes: usize,
 }
 
 impl Shortage {
@@ -71,7 +71,7 @@ impl Shortage {
 
 /// Chooses keys to evict. Its state is node-local.
 #[derive(Default)]
-pub struct Victims {
+pub(crate) struct Victims {
     /// For each database, the hash at which its next sample starts.
     cursors: Vec<u64>,
     /// The mean size of the last victims, which predicts how many the next goal needs.
@@ -81,7 +81,8 @@ pub struct Victims {
 impl Victims {
     /// Chooses keys totalling at least `bytes`, the least useful first, if enough can be found with
     /// bounded work. Returns at most `count`, no more than fit in a batch, and no locks.
-    pub fn choose(
+    #[cfg(test)]
+    pub(crate) fn choose(
         &mut self,
         keyspace: &Keyspace,
         samples: usize,

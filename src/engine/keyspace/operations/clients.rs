@@ -37,7 +37,7 @@ impl Keyspace {
     }
 
     /// Drops all watches of a session. Returns true if it had any and none of the keys changed.
-    pub fn unwatch(&mut self, session: SessionId) -> bool {
+    pub(crate) fn unwatch(&mut self, session: SessionId) -> bool {
         if let Some(Watching { keys, .. }) = self.interest.sessions().get(&session) {
             // Active expiry is limited per log entry, so some of these keys may have expired
             // unnoticed.
@@ -50,7 +50,7 @@ impl Keyspace {
     }
 
     /// Drops the watches of members that have left the cluster.
-    pub fn keep_watches_of(&mut self, is_member: impl Fn(MemberId) -> bool) {
+    pub(crate) fn keep_watches_of(&mut self, is_member: impl Fn(MemberId) -> bool) {
         let gone = |session: &&SessionId| !is_member(session.member);
         let gone: Vec<SessionId> = self.interest.sessions().keys().filter(gone).copied().collect();
         gone.into_iter().for_each(|session| self.drop_watches(session));
@@ -62,18 +62,18 @@ impl Keyspace {
     }
 
     /// The watched keys of each session.
-    pub fn watching(&self) -> &BTreeMap<SessionId, Watching> {
+    pub(crate) fn watching(&self) -> &BTreeMap<SessionId, Watching> {
         self.interest.sessions()
     }
 
     /// How many keys clients watch or are blocked on.
-    pub fn watched_len(&self) -> usize {
+    pub(crate) fn watched_len(&self) -> usize {
         self.interest.key_count()
     }
 
     /// Restores a session's watches from a snapshot. Returns false if they are invalid.
     #[must_use]
-    pub fn restore_watching(&mut self, session: SessionId, watching: Watching) -> bool {
+    pub(crate) fn restore_watching(&mut self, session: SessionId, watching: Watching) -> bool {
         let Watching { dirty, keys } = watching;
         let is_new = !self.interest.sessions().contains_key(&session);
         if dirty {
@@ -89,23 +89,23 @@ impl Keyspace {
     }
 
     /// Registers a client that blocks on a key.
-    pub fn begin_waiting(&mut self, database: u8, key: &[u8]) {
+    pub(crate) fn begin_waiting(&mut self, database: u8, key: &[u8]) {
         self.interest.begin_waiting(database, self.hasher.hash(key), key);
     }
 
     /// Unregisters a client that was blocked on a key.
-    pub fn end_waiting(&mut self, database: u8, key: &[u8]) {
+    pub(crate) fn end_waiting(&mut self, database: u8, key: &[u8]) {
         self.interest.end_waiting(database, self.hasher.hash(key), key);
     }
 
     /// Registers a granted lock. Changes to its key are reported as for a blocked client.
-    pub fn begin_lock(&mut self, database: u8, key: &[u8]) {
+    pub(crate) fn begin_lock(&mut self, database: u8, key: &[u8]) {
         let hash = self.hash(key);
         self.interest.begin_waiting(database, hash, key);
         self.interest.set_lock(database, hash, key, true);
     }
 
-    pub fn end_lock(&mut self, database: u8, key: &[u8]) {
+    pub(crate) fn end_lock(&mut self, database: u8, key: &[u8]) {
         let hash = self.hash(key);
         self.interest.set_lock(database, hash, key, false);
         self.interest.end_waiting(database, hash, key);
@@ -114,41 +114,41 @@ impl Keyspace {
     /// Whether the key is a lock granted by LOCK, which must not be evicted. Does not read the key
     /// while there are no locks.
     #[inline]
-    pub fn is_lock(&self, database: u8, key: &[u8]) -> bool {
+    pub(crate) fn is_lock(&self, database: u8, key: &[u8]) -> bool {
         self.lock_count() > 0 && self.interest.is_lock(database, self.hash(key), key)
     }
 
     /// The number of locks in all databases.
     #[inline]
-    pub fn lock_count(&self) -> usize {
+    pub(crate) fn lock_count(&self) -> usize {
         self.interest.lock_count()
     }
 
     /// Whether clients are blocked on a key with this hash, in any database.
     #[inline]
-    pub fn has_blocked_clients(&self, hash: u64) -> bool {
+    pub(crate) fn has_blocked_clients(&self, hash: u64) -> bool {
         self.interest.has_waiters(hash)
     }
 
     /// Whether any key with blocked clients has changed.
     #[inline]
-    pub fn has_ready(&self) -> bool {
+    pub(crate) fn has_ready(&self) -> bool {
         self.interest.has_ready()
     }
 
     /// Takes the keys with blocked clients that have changed since the last call, in order of
     /// change.
-    pub fn take_ready(&mut self) -> Vec<Place> {
+    pub(crate) fn take_ready(&mut self) -> Vec<Place> {
         std::mem::take(self.interest.ready_mut())
     }
 
     /// The number of keys that [`Keyspace::take_ready`] would return.
-    pub fn ready_len(&self) -> usize {
+    pub(crate) fn ready_len(&self) -> usize {
         self.interest.ready().len()
     }
 
     /// Keeps only the first `len` ready keys.
-    pub fn truncate_ready(&mut self, len: usize) {
+    pub(crate) fn truncate_ready(&mut self, len: usize) {
         self.interest.ready_mut().truncate(len);
     }
 
@@ -180,13 +180,13 @@ impl Keyspace {
     }
 
     /// Signals a change to the clients blocked on the key, but not to watchers.
-    pub fn tell_waiters(&mut self, database: u8, key: &[u8]) {
+    pub(crate) fn tell_waiters(&mut self, database: u8, key: &[u8]) {
         self.interest.touch_waiters(database, self.hasher.hash(key), key);
     }
 
     /// Signals a change to the clients that watch the key or are blocked on it.
     #[inline]
-    pub fn tell(&mut self, database: u8, key: &[u8]) {
+    pub(crate) fn tell(&mut self, database: u8, key: &[u8]) {
         if !self.interest.is_empty() {
             self.touch(database, self.hash(key), key);
         }
@@ -194,13 +194,13 @@ impl Keyspace {
 
     /// Raises a keyspace event, if its class is enabled. `name` is Redis's name for the event.
     #[inline]
-    pub fn notify(&self, class: EventClasses, name: &'static str, database: u8, key: &[u8]) {
+    pub(crate) fn notify(&self, class: EventClasses, name: &'static str, database: u8, key: &[u8]) {
         self.events.add(class, name, database, key);
     }
 
     /// Like [`Keyspace::notify`], for an event that concerns these hash fields or set members.
     #[inline]
-    pub fn notify_fields<'a>(
+    pub(crate) fn notify_fields<'a>(
         &self,
         (class, name): (EventClasses, &'static str),
         (database, key): (u8, &[u8]),
@@ -219,13 +219,18 @@ impl Keyspace {
 
     /// The argument for [`Keyspace::notify_overwritten`], taken before the key is replaced.
     #[inline]
-    pub fn overwritten_type(&self, database: u8, key: &[u8]) -> Option<&'static str> {
+    pub(crate) fn overwritten_type(&self, database: u8, key: &[u8]) -> Option<&'static str> {
         self.publishes_overwrites().then(|| Some(self.peek(database, key)?.value.type_name()))?
     }
 
     /// Raises the events for a key that has been replaced, if it had a value before.
     #[inline]
-    pub fn notify_overwritten(&self, database: u8, key: &[u8], old_type: Option<&'static str>) {
+    pub(crate) fn notify_overwritten(
+        &self,
+        database: u8,
+        key: &[u8],
+        old_type: Option<&'static str>,
+    ) {
         let Some(old_type) = old_type else { return };
         self.notify(EventClasses::OVERWRITTEN, "overwritten", database, key);
         if self.held(database, key).is_some_and(|new| new.value.type_name() != old_type) {
@@ -234,27 +239,27 @@ impl Keyspace {
     }
 
     /// The classes of `notify-keyspace-events`.
-    pub fn event_classes(&self) -> EventClasses {
+    pub(crate) fn event_classes(&self) -> EventClasses {
         self.events.classes()
     }
 
-    pub fn set_event_classes(&mut self, classes: EventClasses) {
+    pub(crate) fn set_event_classes(&mut self, classes: EventClasses) {
         self.events.set_classes(classes);
     }
 
     /// Whether there may be events or changes that have not been taken yet.
     #[inline]
-    pub fn has_news(&self) -> bool {
+    pub(crate) fn has_news(&self) -> bool {
         self.events.is_any()
     }
 
     /// Sets whether [`Keyspace::has_news`] always returns true.
-    pub fn set_always_news(&mut self, is_always: bool) {
+    pub(crate) fn set_always_news(&mut self, is_always: bool) {
         self.events.set_always(is_always);
     }
 
     /// The events since the last call, in order.
-    pub fn take_events(&mut self) -> Vec<Event> {
+    pub(crate) fn take_events(&mut self) -> Vec<Event> {
         let mut events = self.events.take(self.journal.is_some());
         if self.hidden.is_any() {
             self.withhold_hidden(&mut events);
@@ -263,17 +268,17 @@ impl Keyspace {
     }
 
     /// Starts or stops collecting modified keys.
-    pub fn gather_changes(&mut self, gathers: bool) {
+    pub(crate) fn gather_changes(&mut self, gathers: bool) {
         self.interest.gather_changes(gathers);
     }
 
     /// The keys that have changed since the last call.
-    pub fn take_changes(&mut self) -> Changed {
+    pub(crate) fn take_changes(&mut self) -> Changed {
         self.interest.take_changes()
     }
 
     /// Records a change that matters only to client-side caching.
-    pub fn tell_trackers(&mut self, key: &[u8]) {
+    pub(crate) fn tell_trackers(&mut self, key: &[u8]) {
         // With several databases, the name does not show whether the key is hidden.
         if self.interest.gathers_changes() && (self.layout().is_plain() || !self.is_hidden(0, key))
         {
@@ -298,12 +303,12 @@ impl Keyspace {
     }
 
     /// Drops the buffered key-miss events.
-    pub fn drop_misses(&mut self) {
+    pub(crate) fn drop_misses(&mut self) {
         self.drop_events(EventClasses::MISS);
     }
 
     /// Drops the buffered events of a class.
-    pub fn drop_events(&mut self, class: EventClasses) {
+    pub(crate) fn drop_events(&mut self, class: EventClasses) {
         self.events.discard(class);
     }
 }

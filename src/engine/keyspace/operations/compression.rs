@@ -19,7 +19,7 @@ const SLOTS_PER_RECORD: usize = 32;
 #[derive(Default)]
 pub(in crate::engine) struct Compression {
     /// `compress-values`.
-    pub is_enabled: bool,
+    pub(crate) is_enabled: bool,
     /// Replicated: the leader asks bulk loads to wait until it has compressed what they have sent.
     is_behind: bool,
     /// A node-local shortcut: without it, no table has a dictionary and nothing is behind.
@@ -29,34 +29,34 @@ pub(in crate::engine) struct Compression {
 /// Which strings a sweep takes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Selection {
-    pub database: u8,
+    pub(crate) database: u8,
     /// Keys with a lower version are skipped.
-    pub version_min: u64,
+    pub(crate) version_min: u64,
     /// Also those that cannot be evicted.
-    pub takes_protected: bool,
+    pub(crate) takes_protected: bool,
     /// Also the compressed ones, if they have the previous dictionary or the current one.
-    pub takes_previous: bool,
-    pub takes_current: bool,
+    pub(crate) takes_previous: bool,
+    pub(crate) takes_current: bool,
 }
 
 /// Copies of keys and their strings.
 #[derive(Default)]
 pub(crate) struct Gathered {
-    pub values: Vec<(SmallBytes, StringValue)>,
+    pub(crate) values: Vec<(SmallBytes, StringValue)>,
     /// The length of the keys and the plain strings.
-    pub bytes: usize,
+    pub(crate) bytes: usize,
 }
 
 impl Gathered {
-    pub fn has_reached(&self, (values, bytes): (usize, usize)) -> bool {
+    pub(crate) fn has_reached(&self, (values, bytes): (usize, usize)) -> bool {
         self.values.len() >= values || self.bytes >= bytes
     }
 }
 
 /// The dictionaries of a database in a snapshot.
 pub(crate) struct SavedDictionaries<'a> {
-    pub slots: [Option<&'a [u8]>; 2],
-    pub current: usize,
+    pub(crate) slots: [Option<&'a [u8]>; 2],
+    pub(crate) current: usize,
 }
 
 impl Keyspace {

@@ -8,7 +8,7 @@ const FREED_AT_ONCE_BYTES: usize = 64 << 10;
 
 /// How far a sweep has come. It stays valid however the keyspace changes.
 #[derive(Debug, Default)]
-pub struct DefragCursor {
+pub(crate) struct DefragCursor {
     database: usize,
     in_table: table::DefragCursor,
 }
@@ -21,12 +21,12 @@ impl Keyspace {
     }
 
     #[inline]
-    pub fn has_database(&self, database: u8) -> bool {
+    pub(crate) fn has_database(&self, database: u8) -> bool {
         usize::from(database) < self.databases.len()
     }
 
     /// Exchanges all keys of two databases.
-    pub fn swap(&mut self, first: u8, second: u8) {
+    pub(crate) fn swap(&mut self, first: u8, second: u8) {
         if first == second {
             return;
         }
@@ -49,7 +49,7 @@ impl Keyspace {
         }
     }
 
-    pub fn flush(&mut self, database: u8) {
+    pub(crate) fn flush(&mut self, database: u8) {
         self.announce_flush(database);
         self.settle();
         let home = &mut self.databases[database];
@@ -91,7 +91,7 @@ impl Keyspace {
     }
 
     /// Discards all keys. Unlike FLUSHALL, it leaves the node nothing to keep.
-    pub fn flush_all(&mut self) {
+    pub(crate) fn flush_all(&mut self) {
         let sink = self.flush_sink.take();
         self.numbers().for_each(|database| self.flush(database));
         self.flush_sink = sink;
@@ -99,7 +99,11 @@ impl Keyspace {
 
     /// Continues a sweep until the budget is spent. At the end of the sweep, resets the cursor and
     /// returns true.
-    pub fn defragment(&mut self, cursor: &mut DefragCursor, defrag: &mut Defrag<'_>) -> bool {
+    pub(crate) fn defragment(
+        &mut self,
+        cursor: &mut DefragCursor,
+        defrag: &mut Defrag<'_>,
+    ) -> bool {
         while let Some(home) = self.databases.get_mut(cursor.database) {
             if !home.table.defragment(&mut cursor.in_table, defrag) {
                 return false;

@@ -10,7 +10,7 @@ use crate::engine::keyspace::databases::NEVER;
 use crate::numbers::Millis;
 
 /// The clock and the client-facing limits, saved while an import unit runs.
-pub struct ForClients {
+pub(crate) struct ForClients {
     clock_ms: Millis,
     ttl: TtlBounds,
     is_read_only: bool,
@@ -19,7 +19,7 @@ pub struct ForClients {
 impl Keyspace {
     /// Removes expired keys in deadline order, then expired fields, up to about `limit` in total.
     /// Returns the number removed.
-    pub fn expire_due(&mut self, limit: usize) -> usize {
+    pub(crate) fn expire_due(&mut self, limit: usize) -> usize {
         self.count_incoming();
         if self.keeps_expired | self.imports {
             return 0;
@@ -55,7 +55,7 @@ impl Keyspace {
     }
 
     /// When the next key or field expires, ignoring those that have expired but are being kept.
-    pub fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self) -> Option<Millis> {
         if self.keeps_expired | self.imports {
             return self.databases.next_hidden(self.clock_ms);
         }
@@ -70,7 +70,7 @@ impl Keyspace {
     }
 
     /// Whether a live key, or one of its fields, has expired by the time `at_ms`.
-    pub fn expires_by(&self, database: u8, key: &[u8], at_ms: Millis) -> bool {
+    pub(crate) fn expires_by(&self, database: u8, key: &[u8], at_ms: Millis) -> bool {
         let entry = self.has_database(database).then(|| self.peek(database, key)).flatten();
         let deadlines = entry.map_or([0; 2], |it| [it.deadline_ms, it.value.field_deadline()]);
         deadlines.iter().any(|deadline_ms| (1..=at_ms).contains(deadline_ms))
@@ -95,7 +95,7 @@ impl Keyspace {
 
     /// Removes a key if it has expired, so that commands that do not look at values do not count
     /// it. Does nothing while active expiry is off.
-    pub fn drop_due(&mut self, database: u8, key: &[u8]) {
+    pub(crate) fn drop_due(&mut self, database: u8, key: &[u8]) {
         if self.has_active_expire() {
             let hash = self.hash(key);
             self.live_position(database, hash, key);
@@ -103,24 +103,24 @@ impl Keyspace {
     }
 
     /// Whether expired keys are removed on time. Only tests turn this off.
-    pub fn has_active_expire(&self) -> bool {
+    pub(crate) fn has_active_expire(&self) -> bool {
         !self.keeps_expired
     }
 
     /// This flag is part of the replicated state.
-    pub fn set_active_expire(&mut self, is_active: bool) {
+    pub(crate) fn set_active_expire(&mut self, is_active: bool) {
         self.keeps_expired = !is_active;
     }
 
     /// During an import, expired keys are hidden from reads but removed only when the source
     /// deletes them.
-    pub fn set_importing(&mut self, imports: bool) {
+    pub(crate) fn set_importing(&mut self, imports: bool) {
         self.imports = imports;
     }
 
     /// Starts an import unit. Until it ends, nothing expires, TTL limits do not apply, and all
     /// commands may write.
-    pub fn begin_unit(&mut self) -> ForClients {
+    pub(crate) fn begin_unit(&mut self) -> ForClients {
         let is_read_only = self.is_read_only();
         self.set_read_only(false);
         ForClients {
@@ -130,7 +130,7 @@ impl Keyspace {
         }
     }
 
-    pub fn end_unit(&mut self, for_clients: ForClients) {
+    pub(crate) fn end_unit(&mut self, for_clients: ForClients) {
         self.clock_ms = for_clients.clock_ms;
         self.set_ttl_bounds(for_clients.ttl);
         self.set_read_only(for_clients.is_read_only);

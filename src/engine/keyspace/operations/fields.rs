@@ -26,7 +26,7 @@ pub(super) fn expiry_event(value: ValueRef<'_>) -> (EventClasses, &'static str) 
 impl Keyspace {
     /// [`Keyspace::change_expiring`] for a hash.
     #[inline]
-    pub fn change_hash<T>(
+    pub(crate) fn change_hash<T>(
         &mut self,
         database: u8,
         key: &[u8],
@@ -37,7 +37,7 @@ impl Keyspace {
 
     /// [`Keyspace::change_or_create_expiring`] for a hash.
     #[inline]
-    pub fn change_or_create_hash<T>(
+    pub(crate) fn change_or_create_hash<T>(
         &mut self,
         database: u8,
         key: &[u8],
@@ -49,7 +49,7 @@ impl Keyspace {
     /// Modifies a hash or set. All such writes go through here, to keep the field expiry index
     /// current. A value that ends up empty is removed. Returns `Ok(None)` for a missing key.
     #[inline]
-    pub fn change_expiring<K: Expiring, T>(
+    pub(crate) fn change_expiring<K: Expiring, T>(
         &mut self,
         database: u8,
         key: &[u8],
@@ -64,7 +64,7 @@ impl Keyspace {
 
     /// Like [`Keyspace::change_expiring`], but creates the value if the key does not exist.
     #[inline]
-    pub fn change_or_create_expiring<K: Expiring, T>(
+    pub(crate) fn change_or_create_expiring<K: Expiring, T>(
         &mut self,
         database: u8,
         key: &[u8],
@@ -94,7 +94,7 @@ impl Keyspace {
     }
 
     /// Whether any hash field or set member has a deadline.
-    pub fn has_field_deadlines(&self) -> bool {
+    pub(crate) fn has_field_deadlines(&self) -> bool {
         self.databases.fields_due_ms != NEVER
     }
 

@@ -19,23 +19,23 @@ pub(in crate::engine::keyspace) type Sink =
 /// What a database held when it was flushed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FlushFacts {
-    pub database: u8,
-    pub index: u64,
-    pub clock_ms: Millis,
+    pub(crate) database: u8,
+    pub(crate) index: u64,
+    pub(crate) clock_ms: Millis,
     /// Without hidden keys.
-    pub counts: KeyCounts,
-    pub bytes: usize,
+    pub(crate) counts: KeyCounts,
+    pub(crate) bytes: usize,
     /// Any of its keys could have been evicted.
-    pub is_evictable: bool,
-    pub has_field_deadlines: bool,
+    pub(crate) is_evictable: bool,
+    pub(crate) has_field_deadlines: bool,
     /// An undo has flushed it, to make way for the data of an earlier flush.
-    pub is_restoring: bool,
+    pub(crate) is_restoring: bool,
 }
 
 /// The node owns it, and shares it only with a snapshot iterator that has yet to visit it.
 #[derive(Clone)]
 pub(crate) struct FlushedTable {
-    pub facts: FlushFacts,
+    pub(crate) facts: FlushFacts,
     contents: Arc<Contents>,
 }
 
@@ -106,17 +106,17 @@ impl Keyspace {
 
 impl FlushedTable {
     /// Whether dropping this handle would free nothing.
-    pub fn is_shared(&self) -> bool {
+    pub(crate) fn is_shared(&self) -> bool {
         Arc::strong_count(&self.contents) > 1
     }
 
-    pub fn reader(&self) -> FlushedReader {
+    pub(crate) fn reader(&self) -> FlushedReader {
         let contents = Arc::downgrade(&self.contents);
         FlushedReader { facts: self.facts, contents, segment: 0, number: 0 }
     }
 
     /// Returns the table to be freed, unless another owner is left to do that.
-    pub fn release(self) -> Option<ReleasedTable> {
+    pub(crate) fn release(self) -> Option<ReleasedTable> {
         let (bytes, table) = (self.facts.bytes, self.detach()?);
         Some(ReleasedTable { table, bytes })
     }
@@ -139,12 +139,12 @@ pub(crate) struct ReleasedTable {
 
 impl ReleasedTable {
     /// About how much is left.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// Frees one segment. Returns whether anything is left.
-    pub fn free_some(&mut self) -> bool {
+    pub(crate) fn free_some(&mut self) -> bool {
         self.bytes -= self.bytes / self.table.segment_count().max(1);
         self.table.free_some()
     }
@@ -152,7 +152,7 @@ impl ReleasedTable {
 
 /// Reads a flushed table without keeping it alive, so a slow download holds no memory.
 pub(crate) struct FlushedReader {
-    pub facts: FlushFacts,
+    pub(crate) facts: FlushFacts,
     contents: Weak<Contents>,
     /// The position of the next entry.
     segment: usize,
@@ -161,7 +161,7 @@ pub(crate) struct FlushedReader {
 
 impl FlushedReader {
     /// Visits the keys of up to one segment. Returns `None` if the table has been freed.
-    pub fn read_some(
+    pub(crate) fn read_some(
         &mut self,
         mut visit: impl FnMut(u8, EntryRef<'_>) -> Visit,
     ) -> Option<WalkProgress> {
@@ -184,7 +184,7 @@ impl FlushedReader {
     }
 
     /// Adds the number of keys in each of these slots to `counts`.
-    pub fn add_slot_keys(&self, slots: &SlotSet, layout: Layout, counts: &mut [u64]) {
+    pub(crate) fn add_slot_keys(&self, slots: &SlotSet, layout: Layout, counts: &mut [u64]) {
         let Some(contents) = self.contents.upgrade() else { return };
         let (table, whole) = (contents.table(), layout.whole_slot(self.facts.database));
         for (slot, count) in slots.iter().zip(counts) {

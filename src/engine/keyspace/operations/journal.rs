@@ -17,23 +17,23 @@ use crate::shard::SlotSet;
 
 #[derive(Default)]
 pub(in crate::engine) struct Journal {
-    pub notes: Vec<Note>,
-    pub removed: Removed,
-    pub for_replicas: Option<Effects>,
-    pub for_migration: Option<Effects>,
+    pub(crate) notes: Vec<Note>,
+    pub(crate) removed: Removed,
+    pub(crate) for_replicas: Option<Effects>,
+    pub(crate) for_migration: Option<Effects>,
 }
 
 /// The state of a key before a change.
 pub(in crate::engine) struct Note {
-    pub database: u8,
-    pub key: SmallBytes,
-    pub change: Change,
-    pub deadline: StoredDeadline,
+    pub(crate) database: u8,
+    pub(crate) key: SmallBytes,
+    pub(crate) change: Change,
+    pub(crate) deadline: StoredDeadline,
     /// The number of elements of a collection or stream.
-    pub len: usize,
+    pub(crate) len: usize,
     /// A stream's last id and accounted size.
-    pub last_id: StreamId,
-    pub bytes: usize,
+    pub(crate) last_id: StreamId,
+    pub(crate) bytes: usize,
 }
 
 /// The extent of a change, from smallest to largest.
@@ -58,13 +58,13 @@ pub(in crate::engine) enum Removed {
 impl Keyspace {
     /// Starts recording the effects of all changes, unless already recording. The effects are
     /// dropped if more than `bytes_max` of them accumulate.
-    pub fn record_effects(&mut self, bytes_max: usize) {
+    pub(crate) fn record_effects(&mut self, bytes_max: usize) {
         let journal = self.journal.get_or_insert_default();
         journal.for_replicas.get_or_insert_default().set_bytes_max(bytes_max);
         self.events.note();
     }
 
-    pub fn stop_recording(&mut self) {
+    pub(crate) fn stop_recording(&mut self) {
         self.journal.iter_mut().for_each(|journal| journal.for_replicas = None);
         self.journal.take_if(|journal| journal.for_migration.is_none());
     }
@@ -113,7 +113,7 @@ impl Keyspace {
 
     /// The effects for Redis replicas, or `None` if they are not recorded.
     #[inline]
-    pub fn effects(&mut self) -> Option<&mut Effects> {
+    pub(crate) fn effects(&mut self) -> Option<&mut Effects> {
         self.journal.as_mut()?.for_replicas.as_mut()
     }
 

@@ -9,7 +9,7 @@ use crate::engine::types::value::Value;
 
 /// Keys prefetched at a time: enough to keep the memory bus busy, and few enough for their data to
 /// stay in the L1 cache and their pages in the first-level TLB.
-pub const WARM_RUN: usize = 16;
+pub(crate) const WARM_RUN: usize = 16;
 
 /// Nothing is prefetched if the data is smaller than this, which is half of the smallest expected
 /// L2 cache.
@@ -25,9 +25,9 @@ pub(in crate::engine) struct Hint(Option<Position>);
 /// What prefetching has found. On rare occasions, it belongs to another key.
 #[derive(Clone, Copy, Default)]
 pub(in crate::engine) struct Warmed<'a> {
-    pub hint: Hint,
+    pub(crate) hint: Hint,
     /// The value, unless it is a string that is stored with its key.
-    pub object: Option<&'a Value>,
+    pub(crate) object: Option<&'a Value>,
 }
 
 impl Keyspace {
@@ -55,7 +55,7 @@ impl Keyspace {
 
     /// Prefetches the data for up to [`WARM_RUN`] keys, one stage of the lookup at a time, so that
     /// the cache misses overlap instead of occurring one command at a time.
-    pub fn warm<'a>(&self, keys: impl Iterator<Item = (u8, &'a [u8])>) {
+    pub(crate) fn warm<'a>(&self, keys: impl Iterator<Item = (u8, &'a [u8])>) {
         self.warm_entries(keys);
     }
 
@@ -86,13 +86,13 @@ impl Keyspace {
     /// Whether all entries fit in the CPU cache, in which case prefetching is pointless. The open
     /// entry does not count.
     #[inline]
-    pub fn fits_cache(&self) -> bool {
+    pub(crate) fn fits_cache(&self) -> bool {
         self.account.counted() < CACHE_BYTES
     }
 
     /// Prefetches the keys of one command, which are every `step`th argument.
     #[inline]
-    pub fn warm_words(&self, database: u8, words: &[&[u8]], step: usize) {
+    pub(crate) fn warm_words(&self, database: u8, words: &[&[u8]], step: usize) {
         if words.len() > 2 * step && !self.fits_cache() {
             for some in words.chunks(WARM_RUN * step).take(RUNS_OF_A_COMMAND) {
                 self.warm(some.iter().step_by(step).map(|key| (database, *key)));

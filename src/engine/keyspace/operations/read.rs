@@ -22,18 +22,18 @@ impl Keyspace {
     }
 
     /// The number of keys with a TTL in a database.
-    pub fn volatile_len(&self, database: u8) -> usize {
+    pub(crate) fn volatile_len(&self, database: u8) -> usize {
         self.databases[database].table.volatile_len()
     }
 
     /// The mean remaining TTL of a database's volatile keys, or 0 if there are none.
-    pub fn mean_ttl_ms(&self, database: u8) -> Millis {
+    pub(crate) fn mean_ttl_ms(&self, database: u8) -> Millis {
         let mean = self.databases[database].table.mean_deadline();
         mean.map_or(0, |deadline_ms| deadline_ms.saturating_sub(self.clock_ms()))
     }
 
     /// The number of hashes and sets with field or member TTLs in a database.
-    pub fn expiring_hash_len(&self, database: u8) -> usize {
+    pub(crate) fn expiring_hash_len(&self, database: u8) -> usize {
         self.databases[database].field_deadlines.len()
     }
 
@@ -53,7 +53,7 @@ impl Keyspace {
 
     /// Looks up a live entry without counting a hit or miss.
     #[inline]
-    pub fn peek(&self, database: u8, key: &[u8]) -> Option<EntryRef<'_>> {
+    pub(crate) fn peek(&self, database: u8, key: &[u8]) -> Option<EntryRef<'_>> {
         #[cfg(test)]
         self.trace_lookup(database, key);
         let table = &self.databases[database].table;
@@ -73,7 +73,7 @@ impl Keyspace {
 
     /// Like [`Keyspace::peek`], but counts a hit or miss and raises a key-miss event.
     #[inline]
-    pub fn peek_or_miss(&self, database: u8, key: &[u8]) -> Option<EntryRef<'_>> {
+    pub(crate) fn peek_or_miss(&self, database: u8, key: &[u8]) -> Option<EntryRef<'_>> {
         let entry = self.peek(database, key);
         self.counters.count_lookup(database, entry.is_some());
         if entry.is_none() {
@@ -114,7 +114,7 @@ impl Keyspace {
     /// Sets whether lookups count as hits and misses. Returns the previous setting. A command that
     /// runs on every node counts only on its client's node, so that the nodes' counters add up.
     #[inline]
-    pub fn count_lookups(&mut self, counts: bool) -> bool {
+    pub(crate) fn count_lookups(&mut self, counts: bool) -> bool {
         !std::mem::replace(&mut self.counters.is_for_other_node, !counts)
     }
 
@@ -129,20 +129,24 @@ impl Keyspace {
         self.counters.stats()
     }
 
-    pub fn reset_stats(&mut self) {
+    pub(crate) fn reset_stats(&mut self) {
         self.counters.set(Counters::default());
     }
 
     /// The live fields of a hash; `Ok(None)` when there is no such key.
     #[inline]
-    pub fn read_hash(&self, database: u8, key: &[u8]) -> Result<Option<View<'_>>, CommandError> {
+    pub(crate) fn read_hash(
+        &self,
+        database: u8,
+        key: &[u8],
+    ) -> Result<Option<View<'_>>, CommandError> {
         let hash = self.read::<Hash>(database, key)?;
         Ok(hash.map(|hash| hash.at_time(self.clock_ms)))
     }
 
     /// The live members of a set; `Ok(None)` when there is no such key.
     #[inline]
-    pub fn read_set(
+    pub(crate) fn read_set(
         &self,
         database: u8,
         key: &[u8],

@@ -74,18 +74,18 @@ impl Keyspace {
     }
 
     /// The total length of the keys of a database.
-    pub fn key_bytes(&self, database: u8) -> usize {
+    pub(crate) fn key_bytes(&self, database: u8) -> usize {
         self.databases[database].table.key_bytes()
     }
 
     /// Roughly how many keys, and how many key bytes, a scan must hash to find its position.
-    pub fn segment_load(&self, database: u8) -> (usize, usize) {
+    pub(crate) fn segment_load(&self, database: u8) -> (usize, usize) {
         self.databases[database].table.segment_load()
     }
 
     /// True while a script that may write is running. KEYS and SCAN must then return the same
     /// result on all nodes, even though their table layouts differ.
-    pub fn must_read_alike(&self) -> bool {
+    pub(crate) fn must_read_alike(&self) -> bool {
         self.undo.is_on
     }
 
@@ -94,7 +94,7 @@ impl Keyspace {
     ///
     /// The cursor is a position in hash order, so it is valid on every node and survives table
     /// growth. A full scan visits each key that exists throughout exactly once.
-    pub fn scan<'a>(
+    pub(crate) fn scan<'a>(
         &'a self,
         database: u8,
         cursor: u64,
@@ -189,7 +189,7 @@ impl Keyspace {
     }
 
     /// A live key, picked at random; the pick does not depend on the layout of the table.
-    pub fn random_key(&self, database: u8, random: &mut Random) -> Option<EntryRef<'_>> {
+    pub(crate) fn random_key(&self, database: u8, random: &mut Random) -> Option<EntryRef<'_>> {
         let start = random.next();
         let table = &self.databases[database].table;
         if self.visible(database).keys == 0 {
@@ -255,7 +255,7 @@ impl Keyspace {
 
     /// One entry's contribution to [`Keyspace::digest`], which is the order-independent sum of
     /// these.
-    pub fn digest_of(database: u8, entry: EntryRef<'_>) -> u128 {
+    pub(crate) fn digest_of(database: u8, entry: EntryRef<'_>) -> u128 {
         let (key, value, deadline) = (entry.key, entry.value, Deadlines(entry));
         match value.compressed() {
             Some(stored) => digest_of(&(database, key, stored, deadline, entry.version())),
@@ -297,19 +297,19 @@ impl Keyspace {
 
 /// Statistics on the layout of a database's table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct TableStats {
-    pub keys: usize,
+pub(crate) struct TableStats {
+    pub(crate) keys: usize,
     /// The number of keys with a TTL.
-    pub volatile: usize,
-    pub segments: usize,
+    pub(crate) volatile: usize,
+    pub(crate) segments: usize,
     /// The number of keys in the largest segment.
-    pub largest: usize,
+    pub(crate) largest: usize,
     /// The total capacity of the segments, in keys.
-    pub capacity: usize,
+    pub(crate) capacity: usize,
 }
 
 impl Keyspace {
-    pub fn table_stats(&self, database: u8) -> TableStats {
+    pub(crate) fn table_stats(&self, database: u8) -> TableStats {
         let home = &self.databases[database];
         let mut stats = TableStats {
             keys: home.table.len(),
@@ -336,7 +336,7 @@ impl Keyspace {
     }
 
     /// The digest of a value and its deadline.
-    pub fn digest_of_value(entry: EntryRef<'_>) -> u128 {
+    pub(crate) fn digest_of_value(entry: EntryRef<'_>) -> u128 {
         digest_of(&(entry.value, entry.deadline_ms))
     }
 }

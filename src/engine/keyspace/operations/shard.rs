@@ -47,7 +47,7 @@ impl Keyspace {
 
     /// How often existing keys have become hidden or visible, which no effect describes. It differs
     /// between nodes.
-    pub fn visibility_changes(&self) -> u64 {
+    pub(crate) fn visibility_changes(&self) -> u64 {
         self.hidden.changes
     }
 
@@ -63,7 +63,7 @@ impl Keyspace {
     }
 
     /// The number of keys in a slot of a shard, including hidden and expired ones.
-    pub fn slot_len(&self, slot: u16) -> usize {
+    pub(crate) fn slot_len(&self, slot: u16) -> usize {
         self.numbers().map(|database| self.slot_len_in(database, slot)).sum()
     }
 
@@ -73,7 +73,7 @@ impl Keyspace {
     }
 
     /// The sum of [`Keyspace::slot_len`].
-    pub fn slots_len(&self, slots: &SlotSet) -> usize {
+    pub(crate) fn slots_len(&self, slots: &SlotSet) -> usize {
         self.numbers().map(|database| self.counts_in(database, slots).keys).sum()
     }
 
@@ -82,7 +82,7 @@ impl Keyspace {
     }
 
     /// Like [`Keyspace::len`] and [`Keyspace::volatile_len`], but without hidden keys.
-    pub fn visible(&self, database: u8) -> KeyCounts {
+    pub(crate) fn visible(&self, database: u8) -> KeyCounts {
         let table = &self.databases[database].table;
         let hidden = self.counts_in(database, self.hidden.slots());
         KeyCounts {
@@ -92,7 +92,7 @@ impl Keyspace {
     }
 
     /// Limits the snapshot iteration that has just begun to the keys that are visible now.
-    pub fn restrict_walk_to_visible(&mut self) {
+    pub(crate) fn restrict_walk_to_visible(&mut self) {
         if self.hidden.is_any() {
             self.restrict_walk(&self.hidden.slots().complement());
         }

@@ -15,7 +15,7 @@ const FLUSHED_SHARE: usize = 16;
 impl Keyspace {
     /// Starts a snapshot iteration over the current state, ending any previous one. Call it between
     /// log entries.
-    pub fn begin_walk(&mut self) {
+    pub(crate) fn begin_walk(&mut self) {
         self.end_walk();
         self.snapshot_iter = Some(Box::new(SnapshotIter::new(self.version)));
     }
@@ -26,7 +26,7 @@ impl Keyspace {
     }
 
     /// Limits the iteration that has just begun to the keys of these hash slots.
-    pub fn restrict_walk(&mut self, slots: &SlotSet) {
+    pub(crate) fn restrict_walk(&mut self, slots: &SlotSet) {
         let layout = self.layout();
         if let Some(snapshot_iter) = &mut self.snapshot_iter {
             snapshot_iter.restrict(slots, layout);
@@ -43,7 +43,7 @@ impl Keyspace {
 
     /// Sets the copy-on-write limit of the current iteration, unless it already has one. A write
     /// that would exceed the limit aborts the iteration instead of making a copy.
-    pub fn limit_walk(&mut self, copied_bytes_max: usize) {
+    pub(crate) fn limit_walk(&mut self, copied_bytes_max: usize) {
         if let Some(snapshot_iter) = &self.snapshot_iter
             && snapshot_iter.retained.bytes_max() == usize::MAX
         {
@@ -60,13 +60,13 @@ impl Keyspace {
 
     /// Whether the iteration has hit its copy-on-write limit. It then visits nothing more, and its
     /// owner must end it.
-    pub fn is_walk_aborted(&self) -> bool {
+    pub(crate) fn is_walk_aborted(&self) -> bool {
         self.snapshot_iter.as_ref().is_some_and(|snapshot_iter| snapshot_iter.retained.is_aborted())
     }
 
     /// How many bytes a visitor should consume per call, given that it prefers `bytes`. Each call
     /// hashes all keys of a segment, and with very long keys that cost must not dominate.
-    pub fn walk_piece_bytes(&self, bytes: usize) -> usize {
+    pub(crate) fn walk_piece_bytes(&self, bytes: usize) -> usize {
         bytes.max(self.snapshot_iter.as_deref().map_or(0, SnapshotIter::piece_bytes_min))
     }
 
@@ -104,7 +104,7 @@ impl Keyspace {
     }
 
     /// Frees part of the lazy-free queue. Returns false if the queue was empty.
-    pub fn free_some(&mut self) -> bool {
+    pub(crate) fn free_some(&mut self) -> bool {
         let has_some = self.has_condemned();
         if has_some {
             self.lazy_free.unshare_some(&mut self.databases, &self.hasher);
@@ -125,23 +125,23 @@ impl Keyspace {
     }
 
     #[inline]
-    pub fn has_condemned(&self) -> bool {
+    pub(crate) fn has_condemned(&self) -> bool {
         !self.lazy_free.is_empty()
     }
 
     /// The number of keys in the lazy-free queue: from flushed databases, or old values.
-    pub fn condemned_len(&self) -> usize {
+    pub(crate) fn condemned_len(&self) -> usize {
         self.lazy_free.len()
     }
 
     /// Roughly how many bytes are retained only for the snapshot iterator.
-    pub fn displaced_bytes(&self) -> usize {
+    pub(crate) fn displaced_bytes(&self) -> usize {
         self.snapshot_iter.as_deref().map_or(0, SnapshotIter::displaced_bytes)
     }
 
     /// Bytes retained for the snapshot iterator, not counting the largest entry. A value that is
     /// modified constantly must be preserved by every snapshot, however large it is.
-    pub fn displaced_bytes_beside_largest(&self) -> usize {
+    pub(crate) fn displaced_bytes_beside_largest(&self) -> usize {
         self.snapshot_iter.as_deref().map_or(0, SnapshotIter::bytes_without_largest)
     }
 
@@ -156,7 +156,7 @@ impl Keyspace {
     /// breaks, or after a bounded amount of work. Without an active iterator, reports completion.
     ///
     /// The visitor must read a hash, set or sorted set by position. A preserved one has no index.
-    pub fn walk_some(
+    pub(crate) fn walk_some(
         &mut self,
         mut visit: impl FnMut(u8, EntryRef<'_>) -> ControlFlow<()>,
     ) -> WalkProgress {
@@ -167,7 +167,10 @@ impl Keyspace {
     }
 
     /// Like [`Keyspace::walk_some`], for a visitor that may consume an entry over several calls.
-    pub fn walk_in_parts(&mut self, visit: impl FnMut(u8, EntryRef<'_>) -> Visit) -> WalkProgress {
+    pub(crate) fn walk_in_parts(
+        &mut self,
+        visit: impl FnMut(u8, EntryRef<'_>) -> Visit,
+    ) -> WalkProgress {
         let Some(snapshot_iter) = &mut self.snapshot_iter else { return WalkProgress::Complete };
         let progress = snapshot_iter.visit_some(&self.databases, &self.hasher, visit);
         if progress == WalkProgress::Complete {

@@ -99,7 +99,7 @@ impl Charge {
 /// One section of the undo log. Database numbers are as of the start of the section.
 #[derive(Default)]
 pub(in crate::engine) struct Undo {
-    pub is_on: bool,
+    pub(crate) is_on: bool,
     /// The running command has changed a large value.
     has_logged: bool,
     charge: Charge,

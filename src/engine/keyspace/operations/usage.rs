@@ -53,12 +53,12 @@ impl Keyspace {
     }
 
     /// The logical clock of the adaptive policy, if one is set. It is the same on all nodes.
-    pub fn adaptive_clock(&self) -> Option<u64> {
+    pub(crate) fn adaptive_clock(&self) -> Option<u64> {
         self.usage.adaptive.as_ref().map(|adaptive| adaptive.clock())
     }
 
     /// Restores the logical clock from a snapshot. Does nothing unless an adaptive policy is set.
-    pub fn set_adaptive_clock(&mut self, clock: u64) {
+    pub(crate) fn set_adaptive_clock(&mut self, clock: u64) {
         if let Some(adaptive) = &mut self.usage.adaptive {
             **adaptive = Adaptive::from_clock(clock);
         }
@@ -66,35 +66,35 @@ impl Keyspace {
 
     /// Advances the LRU clock. The replicated state does not depend on it.
     #[inline]
-    pub fn move_usage_clock(&self, unix_ms: Millis) {
+    pub(crate) fn move_usage_clock(&self, unix_ms: Millis) {
         self.usage.move_to(unix_ms);
     }
 
     /// Sets whether reads leave LRU/LFU data untouched. Returns the previous setting.
     #[inline]
-    pub fn hide_usage(&self, hides: bool) -> bool {
+    pub(crate) fn hide_usage(&self, hides: bool) -> bool {
         self.usage.hide(hides)
     }
 
     /// Seconds since the last access, or `None` under an LFU or adaptive policy.
-    pub fn idle_seconds(&self, entry: EntryRef<'_>) -> Option<u64> {
+    pub(crate) fn idle_seconds(&self, entry: EntryRef<'_>) -> Option<u64> {
         (!self.usage.counts).then(|| self.usage.idle_seconds(entry.stamp))
     }
 
     /// The logarithmic access counter, or `None` in LRU mode.
-    pub fn use_counter(&self, entry: EntryRef<'_>) -> Option<u64> {
+    pub(crate) fn use_counter(&self, entry: EntryRef<'_>) -> Option<u64> {
         self.usage.use_counter(entry.stamp)
     }
 
     /// Sets the idle time of a live key. Does nothing under an LFU or adaptive policy.
-    pub fn set_idle_seconds(&self, database: u8, key: &[u8], seconds: u64) {
+    pub(crate) fn set_idle_seconds(&self, database: u8, key: &[u8], seconds: u64) {
         if let Some(entry) = self.peek(database, key).filter(|_| !self.usage.counts) {
             self.usage.set_idle_seconds(entry.stamp, seconds);
         }
     }
 
     /// Sets the access counter of a live key. Does nothing in LRU mode.
-    pub fn set_use_counter(&self, database: u8, key: &[u8], counter: u8) {
+    pub(crate) fn set_use_counter(&self, database: u8, key: &[u8], counter: u8) {
         if let Some(entry) = self.peek(database, key).filter(|_| self.usage.counts) {
             self.usage.set_counter(entry.stamp, counter);
         }
@@ -102,12 +102,12 @@ impl Keyspace {
 
     /// Whether local reads are reported.
     #[inline]
-    pub fn shares_usage(&self) -> bool {
+    pub(crate) fn shares_usage(&self) -> bool {
         self.sharing.is_enabled
     }
 
     /// The time that an access gets now.
-    pub fn usage_clock_ms(&self) -> Millis {
+    pub(crate) fn usage_clock_ms(&self) -> Millis {
         self.usage.now_ms()
     }
 
@@ -147,7 +147,7 @@ impl Keyspace {
     }
 
     /// Discards the pending reports. Returns how many others did not fit since the last call.
-    pub fn clear_usage_reports(&mut self) -> u64 {
+    pub(crate) fn clear_usage_reports(&mut self) -> u64 {
         self.sharing.clear()
     }
 

@@ -28,7 +28,7 @@ impl Keyspace {
 
     /// The index of the log entry that last modified the key, or 0 if the key does not exist.
     #[cfg(test)]
-    pub fn version(&self, database: u8, key: &[u8]) -> u64 {
+    pub(crate) fn version(&self, database: u8, key: &[u8]) -> u64 {
         self.peek(database, key).map_or(0, |entry| entry.version())
     }
 
@@ -38,7 +38,7 @@ impl Keyspace {
     }
 
     /// Sets the key's value, replacing any existing one.
-    pub fn store(&mut self, database: u8, key: &[u8], value: Value, deadline: Deadline) {
+    pub(crate) fn store(&mut self, database: u8, key: &[u8], value: Value, deadline: Deadline) {
         let hash = self.hash(key);
         let content = Content::Value(value);
         match self.live_position(database, hash, key) {
@@ -128,7 +128,7 @@ impl Keyspace {
     }
 
     /// Sets or clears the deadline of a live key. Returns false if the key does not exist.
-    pub fn set_deadline(&mut self, database: u8, key: &[u8], deadline: Deadline) -> bool {
+    pub(crate) fn set_deadline(&mut self, database: u8, key: &[u8], deadline: Deadline) -> bool {
         let hash = self.hash(key);
         let Some(position) = self.live_position(database, hash, key) else { return false };
         self.before_change(database, hash, position);
@@ -145,12 +145,12 @@ impl Keyspace {
 
     /// Moves a value and its TTL to another key, overwriting that key. Returns false if `from` does
     /// not exist.
-    pub fn rename(&mut self, database: u8, from: &[u8], to: &[u8]) -> bool {
+    pub(crate) fn rename(&mut self, database: u8, from: &[u8], to: &[u8]) -> bool {
         self.relocate(database, from, database, to)
     }
 
     /// Like [`Keyspace::rename`], but the target may be in another database.
-    pub fn relocate(&mut self, database: u8, from: &[u8], target: u8, to: &[u8]) -> bool {
+    pub(crate) fn relocate(&mut self, database: u8, from: &[u8], target: u8, to: &[u8]) -> bool {
         let hash = self.hash(from);
         let Some(position) = self.live_position(database, hash, from) else { return false };
         self.before_change(database, hash, position);
@@ -177,7 +177,7 @@ impl Keyspace {
 
     /// The value as `K`, for writing; `Ok(None)` when there is no such key.
     #[inline]
-    pub fn change<K: Kind>(
+    pub(crate) fn change<K: Kind>(
         &mut self,
         database: u8,
         key: &[u8],
@@ -188,7 +188,7 @@ impl Keyspace {
     /// Like [`Keyspace::change`], but does not notify watching or blocked clients. The caller must
     /// call [`Keyspace::tell`] if it modifies the value.
     #[inline]
-    pub fn change_quietly<K: Kind>(
+    pub(crate) fn change_quietly<K: Kind>(
         &mut self,
         database: u8,
         key: &[u8],
@@ -212,7 +212,7 @@ impl Keyspace {
 
     /// The value as `K`, for writing. Creates an empty value if the key does not exist.
     #[inline]
-    pub fn change_or_create<K: Kind>(
+    pub(crate) fn change_or_create<K: Kind>(
         &mut self,
         database: u8,
         key: &[u8],
@@ -223,7 +223,7 @@ impl Keyspace {
 
     /// Like [`Keyspace::change_quietly`], but creates the key if it does not exist.
     #[inline]
-    pub fn change_or_create_quietly<K: Kind>(
+    pub(crate) fn change_or_create_quietly<K: Kind>(
         &mut self,
         database: u8,
         key: &[u8],
@@ -250,7 +250,7 @@ impl Keyspace {
     }
 
     /// Removes the key if its collection has become empty, as Redis does. Returns whether it did.
-    pub fn remove_if_empty<K>(&mut self, database: u8, key: &[u8]) -> bool
+    pub(crate) fn remove_if_empty<K>(&mut self, database: u8, key: &[u8]) -> bool
     where
         K: Kind + for<'a> Readable<Ref<'a> = &'a K> + 'static,
     {
@@ -534,7 +534,7 @@ impl Keyspace {
 
     /// Adds to the integer in a string, and returns the sum; `Ok(None)` when there is no such key.
     #[inline]
-    pub fn add_integer(
+    pub(crate) fn add_integer(
         &mut self,
         database: u8,
         key: &[u8],
@@ -568,7 +568,7 @@ impl Keyspace {
 
     /// Creates a string value, without copying if the bytes are long and inside one of the source
     /// buffers.
-    pub fn string_of(&self, bytes: &[u8]) -> StringValue {
+    pub(crate) fn string_of(&self, bytes: &[u8]) -> StringValue {
         let is_long = bytes.len() >= STORED_IN_PLACE_LEN_MIN;
         let sources = if is_long { &self.sources[..] } else { &[] };
         let shared = sources.iter().find_map(|source| source.find(bytes));
@@ -577,7 +577,7 @@ impl Keyspace {
 
     /// Sets the buffers that hold the arguments of subsequent commands. Long values may share these
     /// buffers instead of copying from them.
-    pub fn set_sources(&mut self, sources: Vec<SharedBytes>) {
+    pub(crate) fn set_sources(&mut self, sources: Vec<SharedBytes>) {
         self.sources = sources;
     }
 
@@ -594,7 +594,7 @@ impl Keyspace {
     /// The entry is still open, so the snapshot iterator cannot have seen it in between. While
     /// limits below the built-in ones are configured, nothing else may leave an entry open.
     /// Otherwise a read, which runs on one node only, would convert the value on that node alone.
-    pub fn keep_forms(&mut self) {
+    pub(crate) fn keep_forms(&mut self) {
         if self.encoding_limits.is_tight {
             let encoding_limits = self.encoding_limits;
             if let Some(value) = self.open_value() {

@@ -36,7 +36,7 @@ pub type UsageReport = [u8; 12];
 #[derive(Default)]
 pub(super) struct Sharing {
     /// An eviction policy is set that may depend on reads.
-    pub is_enabled: bool,
+    pub(crate) is_enabled: bool,
     pending: RefCell<Pending>,
 }
 
@@ -63,7 +63,7 @@ fn decode(report: &UsageReport) -> (u8, u64, u64) {
 impl Sharing {
     /// Records a change of usage bits, if it is large enough. `key` gives the database and hash.
     #[inline]
-    pub fn report(
+    pub(crate) fn report(
         &self,
         usage: &Usage,
         (old, new): (u64, u64),
@@ -80,12 +80,12 @@ impl Sharing {
     }
 
     #[inline]
-    pub fn reports(&mut self) -> &[UsageReport] {
+    pub(crate) fn reports(&mut self) -> &[UsageReport] {
         &self.pending.get_mut().reports
     }
 
     /// Returns how many reports did not fit since the last call.
-    pub fn clear(&mut self) -> u64 {
+    pub(crate) fn clear(&mut self) -> u64 {
         let pending = self.pending.get_mut();
         pending.reports.clear();
         std::mem::take(&mut pending.dropped)

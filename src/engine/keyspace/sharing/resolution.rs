@@ -16,11 +16,11 @@ const PERIOD_SECONDS_MAX: u64 = 64;
 const PERIODS_PER_TURNOVER_MIN: u64 = 32;
 
 /// The state of the cache when a new second begins.
-pub struct Turnover {
+pub(crate) struct Turnover {
     /// The keys that may be evicted.
-    pub keys: u64,
+    pub(crate) keys: u64,
     /// The keys evicted so far.
-    pub evicted: u64,
+    pub(crate) evicted: u64,
 }
 
 #[derive(Default)]
@@ -38,7 +38,7 @@ pub(super) struct Resolution {
 impl Resolution {
     /// Whether a read at `now` that has replaced the timestamp `old` with `new` must be reported.
     #[inline]
-    pub fn admits(
+    pub(crate) fn admits(
         &mut self,
         (old, new): (u64, u64),
         now: u64,

@@ -31,14 +31,14 @@ pub(super) struct Schedule {
 impl Schedule {
     /// Records that a key's deadline has changed. 0 stands for none.
     #[inline]
-    pub fn count(&mut self, old: Millis, new: Millis) {
+    pub(crate) fn count(&mut self, old: Millis, new: Millis) {
         self.len = self.len + usize::from(new != 0) - usize::from(old != 0);
         self.sum_ms = self.sum_ms + u128::from(new) - u128::from(old);
     }
 
     /// Moves a segment whose earliest deadline was `old`.
     #[inline]
-    pub fn update(&mut self, segment: &Segment, old: Millis) {
+    pub(crate) fn update(&mut self, segment: &Segment, old: Millis) {
         let new = segment.first_deadline();
         if old != new {
             self.segments.remove(&(old, segment.start));
@@ -51,27 +51,27 @@ impl Schedule {
 
 impl Table {
     /// The number of keys with a deadline.
-    pub fn volatile_len(&self) -> usize {
+    pub(crate) fn volatile_len(&self) -> usize {
         self.schedule.len
     }
 
-    pub fn mean_deadline(&self) -> Option<Millis> {
+    pub(crate) fn mean_deadline(&self) -> Option<Millis> {
         self.schedule.sum_ms.checked_div(self.schedule.len as u128).map(|mean| mean as Millis)
     }
 
     #[inline]
-    pub fn first_deadline(&self) -> Option<Millis> {
+    pub(crate) fn first_deadline(&self) -> Option<Millis> {
         self.schedule.segments.first().map(|(deadline_ms, _)| *deadline_ms)
     }
 
     #[inline(always)]
-    pub fn deadline(&self, position: Position) -> Millis {
+    pub(crate) fn deadline(&self, position: Position) -> Millis {
         self.segments[position.segment as usize].deadline(position.number)
     }
 
     /// Sets or clears an entry's deadline.
     #[inline]
-    pub fn set_deadline(&mut self, position: Position, deadline: StoredDeadline) {
+    pub(crate) fn set_deadline(&mut self, position: Position, deadline: StoredDeadline) {
         let segment = &mut self.segments[position.segment as usize];
         if segment.stored_deadline(position.number) != deadline {
             let (first, new) = (segment.first_deadline(), deadline.ms());
@@ -85,7 +85,7 @@ impl Table {
     }
 
     /// Moves the deadlines along with a step of the clock. Returns whether any has moved.
-    pub fn follow_step(&mut self, step: Skew) -> bool {
+    pub(crate) fn follow_step(&mut self, step: Skew) -> bool {
         let mut has_moved = false;
         for segment in &mut self.segments {
             let first = segment.first_deadline();
@@ -99,7 +99,7 @@ impl Table {
     }
 
     /// The hashes of the keys with a TTL in the segment of `hash`, and the start of the next one.
-    pub fn ttls_of_segment(&self, hasher: &Hasher, hash: u64) -> (Vec<u64>, Option<u64>) {
+    pub(crate) fn ttls_of_segment(&self, hasher: &Hasher, hash: u64) -> (Vec<u64>, Option<u64>) {
         let segment = &self.segments[self.segment_of(hash) as usize];
         let numbers = segment.deadlines_until(Millis::MAX).map(|(_, number)| number);
         let of_ttls = numbers.filter(|number| !segment.stored_deadline(*number).is_absolute());
@@ -108,7 +108,7 @@ impl Table {
 
     /// Replaces `hashes` with those of the next keys to expire, in order. They all have the first
     /// deadline, but more keys may have it.
-    pub fn first_to_expire(&self, hasher: &Hasher, hashes: &mut Vec<u64>) {
+    pub(crate) fn first_to_expire(&self, hasher: &Hasher, hashes: &mut Vec<u64>) {
         hashes.clear();
         let Some((deadline_ms, start)) = self.schedule.segments.first() else { return };
         let segment = &self.segments[self.segment_of(*start) as usize];
@@ -119,7 +119,7 @@ impl Table {
     }
 
     /// A time after `now_ms` that is no later than the first deadline after it.
-    pub fn next_deadline_after(&self, now_ms: Millis) -> Option<Millis> {
+    pub(crate) fn next_deadline_after(&self, now_ms: Millis) -> Option<Millis> {
         let mut next = None;
         for (seen, (first_ms, start)) in self.schedule.segments.iter().enumerate() {
             if *first_ms > now_ms || seen == OVERDUE_SEGMENTS_MAX {
@@ -133,7 +133,7 @@ impl Table {
     }
 
     /// The entries that have a deadline, earliest first.
-    pub fn by_deadline(&self) -> impl Iterator<Item = EntryRef<'_>> {
+    pub(crate) fn by_deadline(&self) -> impl Iterator<Item = EntryRef<'_>> {
         let mut unseen = self.schedule.segments.iter().peekable();
         // The next entry of each segment that has been reached.
         let mut heads = BinaryHeap::<Reverse<((Millis, u32), u32)>>::new();

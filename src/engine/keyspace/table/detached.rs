@@ -20,16 +20,16 @@ impl From<Table> for Detached {
 
 impl Detached {
     /// The number of keys that are left.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.segments.iter().map(Segment::len).sum()
     }
 
-    pub fn segment_count(&self) -> usize {
+    pub(crate) fn segment_count(&self) -> usize {
         self.segments.len()
     }
 
     /// Removes the entries of one segment.
-    pub fn pop_entries(&mut self) -> Option<impl Iterator<Item = Entry>> {
+    pub(crate) fn pop_entries(&mut self) -> Option<impl Iterator<Item = Entry>> {
         let slots = self.segments.pop()?.into_slots();
         Some(slots.map(|(Slot { stamp, record, shape, .. }, deadline)| {
             let key = SmallBytes::new(self.slabs.record(shape, record).0);
@@ -39,7 +39,7 @@ impl Detached {
 
     /// Frees one segment and its share of the slabs, after which no entry can be read. Returns
     /// whether anything is left.
-    pub fn free_some(&mut self) -> bool {
+    pub(crate) fn free_some(&mut self) -> bool {
         self.slabs.free_part(self.segments.len().max(1));
         self.segments.pop();
         !self.segments.is_empty()

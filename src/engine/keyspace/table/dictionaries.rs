@@ -7,18 +7,18 @@ use crate::engine::types::string::compression::{self, CompressedRef, Dictionary}
 /// The compressed values of a table, or of all.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CompressionStats {
-    pub values: usize,
-    pub plain_bytes: usize,
-    pub stored_bytes: usize,
-    pub dictionary_bytes: usize,
+    pub(crate) values: usize,
+    pub(crate) plain_bytes: usize,
+    pub(crate) stored_bytes: usize,
+    pub(crate) dictionary_bytes: usize,
 }
 
 /// New values get the *current* dictionary. The other slot holds its predecessor until no value
 /// needs that.
 #[derive(Debug, Default)]
 pub(in crate::engine::keyspace) struct Dictionaries {
-    pub slots: [Option<Arc<Dictionary>>; 2],
-    pub current: usize,
+    pub(crate) slots: [Option<Arc<Dictionary>>; 2],
+    pub(crate) current: usize,
     users: [usize; 2],
     plain_bytes: usize,
     stored_bytes: usize,
@@ -27,32 +27,32 @@ pub(in crate::engine::keyspace) struct Dictionaries {
 impl Dictionaries {
     /// Whether any value is compressed.
     #[inline(always)]
-    pub fn are_used(&self) -> bool {
+    pub(crate) fn are_used(&self) -> bool {
         self.stored_bytes != 0
     }
 
-    pub fn current(&self) -> Option<&Arc<Dictionary>> {
+    pub(crate) fn current(&self) -> Option<&Arc<Dictionary>> {
         self.slots[self.current].as_ref()
     }
 
-    pub fn is_needed(&self, slot: usize) -> bool {
+    pub(crate) fn is_needed(&self, slot: usize) -> bool {
         self.users[slot] > 0
     }
 
     /// Precondition: these are the stored bytes of a value in the table.
     #[inline(always)]
-    pub fn view<'a>(&'a self, stored: &'a [u8]) -> CompressedRef<'a> {
+    pub(crate) fn view<'a>(&'a self, stored: &'a [u8]) -> CompressedRef<'a> {
         let dictionary = self.slots[compression::slot_of(stored)].as_ref();
         CompressedRef { stored, dictionary: dictionary.expect("invariant: it is kept while used") }
     }
 
     /// Whether the table can hold the value without decoding it.
-    pub fn own(&self, value: CompressedRef<'_>) -> bool {
+    pub(crate) fn own(&self, value: CompressedRef<'_>) -> bool {
         self.slots[value.slot()].as_ref().is_some_and(|it| Arc::ptr_eq(it, value.dictionary))
     }
 
     /// Counts a value that is added (1) or removed (-1).
-    pub fn count(&mut self, Counted { slot, len, stored_len }: Counted, sign: isize) {
+    pub(crate) fn count(&mut self, Counted { slot, len, stored_len }: Counted, sign: isize) {
         let add = |sum: &mut usize, amount: usize| {
             *sum = sum.wrapping_add_signed(sign * amount.cast_signed());
         };
@@ -62,7 +62,7 @@ impl Dictionaries {
     }
 
     /// Drops the dictionaries that no value needs.
-    pub fn prune(&mut self, keeps_current: bool) {
+    pub(crate) fn prune(&mut self, keeps_current: bool) {
         for slot in 0..self.slots.len() {
             if !(self.is_needed(slot) || keeps_current && slot == self.current) {
                 self.slots[slot] = None;
@@ -74,7 +74,7 @@ impl Dictionaries {
     }
 
     /// Makes a dictionary the current one, unless both slots are needed. Returns whether it did.
-    pub fn install(&mut self, dictionary: Dictionary) -> bool {
+    pub(crate) fn install(&mut self, dictionary: Dictionary) -> bool {
         let Some(slot) = (0..self.slots.len()).find(|slot| !self.is_needed(*slot)) else {
             return false;
         };
@@ -83,11 +83,11 @@ impl Dictionaries {
         true
     }
 
-    pub fn footprint(&self) -> usize {
+    pub(crate) fn footprint(&self) -> usize {
         self.slots.iter().flatten().map(|it| it.footprint()).sum()
     }
 
-    pub fn add_to(&self, stats: &mut CompressionStats) {
+    pub(crate) fn add_to(&self, stats: &mut CompressionStats) {
         stats.values += self.users.iter().sum::<usize>();
         stats.plain_bytes += self.plain_bytes;
         stats.stored_bytes += self.stored_bytes;

@@ -26,7 +26,7 @@ pub(super) struct Home(u16);
 
 impl Home {
     #[inline]
-    pub fn of(hash: u64) -> Self {
+    pub(crate) fn of(hash: u64) -> Self {
         Self((hash >> 16) as u16)
     }
 }
@@ -48,9 +48,9 @@ impl Default for Index {
 
 impl Index {
     /// Exclusive upper bound on stored numbers.
-    pub const MAX: u32 = (1 << 24) - 1;
+    pub(crate) const MAX: u32 = (1 << 24) - 1;
 
-    pub fn with_capacity(numbers: usize) -> Self {
+    pub(crate) fn with_capacity(numbers: usize) -> Self {
         let words = match numbers {
             0 => 0,
             _ => allocated((numbers * 4).div_ceil(3).max(WORDS_MIN) * 4) / 4,
@@ -59,7 +59,7 @@ impl Index {
     }
 
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len as usize
     }
 
@@ -80,13 +80,13 @@ impl Index {
     }
 
     #[inline(always)]
-    pub fn prefetch(&self, hash: u64) {
+    pub(crate) fn prefetch(&self, hash: u64) {
         prefetch(self.words.as_ptr().wrapping_add(self.home(hash as u32)));
     }
 
     /// The numbers that may have this hash.
     #[inline]
-    pub fn with_hash(&self, hash: u64) -> impl Iterator<Item = u32> {
+    pub(crate) fn with_hash(&self, hash: u64) -> impl Iterator<Item = u32> {
         let (before, from) = self.words.split_at(self.home(hash as u32));
         let probed = from.iter().chain(before).take_while(|word| **word != EMPTY);
         let mask = self.number_mask;
@@ -95,14 +95,14 @@ impl Index {
 
     /// The first of [`Index::with_hash`], which is almost always the only one.
     #[inline(always)]
-    pub fn first(&self, hash: u64) -> Option<u32> {
+    pub(crate) fn first(&self, hash: u64) -> Option<u32> {
         self.find(hash, |_| true)
     }
 
     /// The first of [`Index::with_hash`] that satisfies `is_it`. Written as a loop so that it
     /// inlines completely.
     #[inline(always)]
-    pub fn find(&self, hash: u64, is_it: impl Fn(u32) -> bool) -> Option<u32> {
+    pub(crate) fn find(&self, hash: u64, is_it: impl Fn(u32) -> bool) -> Option<u32> {
         let mut place = self.home(hash as u32);
         loop {
             let word = *self.words.get(place).filter(|word| **word != EMPTY)?;
@@ -116,7 +116,7 @@ impl Index {
 
     /// Inserts a number, which must be new and below [`Index::MAX`].
     #[inline]
-    pub fn insert(&mut self, hash: u64, number: u32) {
+    pub(crate) fn insert(&mut self, hash: u64, number: u32) {
         if self.len as usize >= self.capacity() || number >= self.number_mask {
             let len = self.len as usize;
             self.rebuild(len + 1 + len / 8, (number + 2).next_power_of_two() - 1);
@@ -136,7 +136,7 @@ impl Index {
     }
 
     /// Precondition: the number is present.
-    pub fn remove(&mut self, home: Home, number: u32) {
+    pub(crate) fn remove(&mut self, home: Home, number: u32) {
         let mut gap = self.place_of(home, number);
         let mut place = self.after(gap);
         while self.words[place] != EMPTY {
@@ -157,7 +157,7 @@ impl Index {
     }
 
     /// Replaces `old` with a lower number. Precondition: `old` is present.
-    pub fn renumber(&mut self, home: Home, old: u32, new: u32) {
+    pub(crate) fn renumber(&mut self, home: Home, old: u32, new: u32) {
         let place = self.place_of(home, old);
         self.words[place] -= old - new;
     }
@@ -181,12 +181,12 @@ impl Index {
         *self = rebuilt;
     }
 
-    pub fn defragment(&mut self, defrag: &mut Defrag<'_>) {
+    pub(crate) fn defragment(&mut self, defrag: &mut Defrag<'_>) {
         defrag.slice(&mut self.words);
     }
 
     #[cfg(test)]
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         allocated(size_of_val(&*self.words))
     }
 }

@@ -41,7 +41,7 @@ pub(super) use probe::Probe;
 use segment::{Segment, Slot};
 pub(super) use slabs::{OBJECTS_PER_PAGE, PAGE_BYTES, RECORD_BYTES_MAX};
 use slabs::{Shape, Slabs};
-pub use slot_counts::KeyCounts;
+pub(crate) use slot_counts::KeyCounts;
 use slot_counts::SlotCounts;
 
 /// A split hashes all keys of a segment, which takes about 30 µs.
@@ -76,12 +76,12 @@ impl Default for Hasher {
 }
 
 impl Hasher {
-    pub fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         Self(RapidSecrets::seed(seed))
     }
 
     #[inline(always)]
-    pub fn hash(&self, key: &[u8]) -> u64 {
+    pub(crate) fn hash(&self, key: &[u8]) -> u64 {
         rapidhash_v3_micro_inline::<true, true>(key, &self.0)
     }
 }
@@ -101,7 +101,7 @@ pub(super) enum Content<'a> {
 
 impl Content<'_> {
     #[inline]
-    pub fn field_deadline(&self) -> Millis {
+    pub(crate) fn field_deadline(&self) -> Millis {
         match self {
             Self::String(_) => 0,
             Self::Value(value) => value.view().field_deadline(),
@@ -158,42 +158,42 @@ impl<'a> Entries<'a> {
         &self.table.segments[self.segment as usize]
     }
 
-    pub fn len(self) -> usize {
+    pub(crate) fn len(self) -> usize {
         self.segment().len()
     }
 
-    pub fn volatile_len(self) -> usize {
+    pub(crate) fn volatile_len(self) -> usize {
         self.segment().volatile_len()
     }
 
-    pub fn capacity(self) -> usize {
+    pub(crate) fn capacity(self) -> usize {
         self.segment().capacity()
     }
 
     /// The positions of the entries, in no particular order. Reading only their stamps and
     /// deadlines is cheap, since those are contiguous.
-    pub fn positions(self) -> impl ExactSizeIterator<Item = Position> + use<> {
+    pub(crate) fn positions(self) -> impl ExactSizeIterator<Item = Position> + use<> {
         let segment = self.segment;
         (0..self.len() as u32).map(move |number| Position { segment, number })
     }
 
-    pub fn get(self, number: u32) -> Option<EntryRef<'a>> {
+    pub(crate) fn get(self, number: u32) -> Option<EntryRef<'a>> {
         let position = Position { segment: self.segment, number };
         self.table.has(position).then(|| self.table.at(position))
     }
 
     /// The positions of the entries that have a deadline. Chunks without one are not read.
-    pub fn volatile_positions(self) -> impl Iterator<Item = Position> {
+    pub(crate) fn volatile_positions(self) -> impl Iterator<Item = Position> {
         let (segment, deadlines) = (self.segment, self.segment().deadlines_until(Millis::MAX));
         deadlines.map(move |(_, number)| Position { segment, number })
     }
 
     /// Records are scattered over the slabs, so reading each would be a cache miss.
-    pub fn prefetch_records(self) {
+    pub(crate) fn prefetch_records(self) {
         self.positions().for_each(|position| self.table.prefetch_record(position));
     }
 
-    pub fn iter(self) -> impl Iterator<Item = EntryRef<'a>> {
+    pub(crate) fn iter(self) -> impl Iterator<Item = EntryRef<'a>> {
         self.prefetch_records();
         // Inlined, it reads only what the caller uses of an entry.
         self.positions().map(
@@ -237,17 +237,17 @@ fn place_of(hash: u64, depth: u32) -> usize {
 }
 
 impl Table {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len
     }
 
-    pub fn key_bytes(&self) -> usize {
+    pub(crate) fn key_bytes(&self) -> usize {
         self.key_bytes.iter().sum()
     }
 
     /// The key count and key bytes of a full segment, derived from the content rather than the
     /// layout. Assumes that any one segment may hold all long keys.
-    pub fn segment_load(&self) -> (usize, usize) {
+    pub(crate) fn segment_load(&self) -> (usize, usize) {
         let (keys, [short, long]) = (self.len.min(SEGMENT_ENTRIES_MAX), self.key_bytes);
         (keys, short / self.len.max(1) * keys + long)
     }
@@ -269,17 +269,17 @@ impl Table {
     }
 
     #[inline(always)]
-    pub fn key(&self, position: Position) -> &[u8] {
+    pub(crate) fn key(&self, position: Position) -> &[u8] {
         self.key_in(&self.segments[position.segment as usize], position.number)
     }
 
     #[inline(always)]
-    pub fn stamp(&self, position: Position) -> &Stamp {
+    pub(crate) fn stamp(&self, position: Position) -> &Stamp {
         &self.slot(position).stamp
     }
 
     #[inline(always)]
-    pub fn at(&self, position: Position) -> EntryRef<'_> {
+    pub(crate) fn at(&self, position: Position) -> EntryRef<'_> {
         let (segment, number) = (&self.segments[position.segment as usize], position.number);
         let Slot { stamp, record, shape, .. } = segment.slot(number);
         let (key, value) = self.slabs.get(*shape, *record);
@@ -288,7 +288,7 @@ impl Table {
 
     /// About the memory of an entry, without reading its record.
     #[inline]
-    pub fn approximate_bytes(&self, position: Position) -> usize {
+    pub(crate) fn approximate_bytes(&self, position: Position) -> usize {
         let &Slot { record, shape, .. } = self.slot(position);
         let object = self.slabs.object(shape, record);
         shape.footprint() + object.map_or(0, |it| size_of::<Value>() + it.view().footprint())
@@ -296,7 +296,7 @@ impl Table {
 
     /// Like `at(position).value`, but does not read the record of an object.
     #[inline(always)]
-    pub fn value(&self, position: Position) -> ValueRef<'_> {
+    pub(crate) fn value(&self, position: Position) -> ValueRef<'_> {
         let &Slot { record, shape, .. } = self.slot(position);
         self.slabs
             .object(shape, record)
@@ -305,16 +305,16 @@ impl Table {
 
     /// Whether a position, which may be outdated or of another table, is that of any entry.
     #[inline(always)]
-    pub fn has(&self, position: Position) -> bool {
+    pub(crate) fn has(&self, position: Position) -> bool {
         let segment = self.segments.get(position.segment as usize);
         segment.is_some_and(|segment| (position.number as usize) < segment.len())
     }
 
-    pub fn find(&self, hash: u64, key: &[u8]) -> Option<EntryRef<'_>> {
+    pub(crate) fn find(&self, hash: u64, key: &[u8]) -> Option<EntryRef<'_>> {
         self.position(hash, key).map(|position| self.at(position))
     }
 
-    pub fn position(&self, hash: u64, key: &[u8]) -> Option<Position> {
+    pub(crate) fn position(&self, hash: u64, key: &[u8]) -> Option<Position> {
         let segment = self.segment_of(hash);
         let within = &self.segments[segment as usize];
         let number =
@@ -324,52 +324,52 @@ impl Table {
 
     /// The first position that may have this hash, which is almost always the only one.
     #[inline(always)]
-    pub fn likely_position(&self, hash: u64) -> Option<Position> {
+    pub(crate) fn likely_position(&self, hash: u64) -> Option<Position> {
         let segment = self.segment_of(hash);
         Some(Position { segment, number: self.segments[segment as usize].index.first(hash)? })
     }
 
     /// The positions of all entries with this hash, and rarely of others. Reads no entry.
     #[inline]
-    pub fn positions_of(&self, hash: u64) -> impl Iterator<Item = Position> {
+    pub(crate) fn positions_of(&self, hash: u64) -> impl Iterator<Item = Position> {
         let segment = self.segment_of(hash);
         let numbers = self.segments[segment as usize].index.with_hash(hash);
         numbers.map(move |number| Position { segment, number })
     }
 
     /// All entries with this hash, and rarely others.
-    pub fn with_hash(&self, hash: u64) -> impl Iterator<Item = EntryRef<'_>> {
+    pub(crate) fn with_hash(&self, hash: u64) -> impl Iterator<Item = EntryRef<'_>> {
         self.positions_of(hash).map(|position| self.at(position))
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = EntryRef<'_>> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = EntryRef<'_>> {
         self.segments().flat_map(Entries::iter)
     }
 
     /// The entries of each segment, in no particular order.
-    pub fn segments(&self) -> impl ExactSizeIterator<Item = Entries<'_>> {
+    pub(crate) fn segments(&self) -> impl ExactSizeIterator<Item = Entries<'_>> {
         (0..self.segments.len() as u32).map(|segment| Entries { table: self, segment })
     }
 
-    pub fn segment(&self, number: usize) -> Option<Entries<'_>> {
+    pub(crate) fn segment(&self, number: usize) -> Option<Entries<'_>> {
         (number < self.segments.len()).then_some(Entries { table: self, segment: number as u32 })
     }
 
     /// The entries of the segment whose range holds `hash`, and the first hash after its range.
-    pub fn range_of(&self, hash: u64) -> (Entries<'_>, Option<u64>) {
+    pub(crate) fn range_of(&self, hash: u64) -> (Entries<'_>, Option<u64>) {
         let entries = Entries { table: self, segment: self.segment_of(hash) };
         (entries, entries.segment().end())
     }
 
     #[inline(always)]
-    pub fn prefetch_record(&self, position: Position) {
+    pub(crate) fn prefetch_record(&self, position: Position) {
         let slot = self.slot(position);
         self.slabs.prefetch(slot.shape, slot.record);
     }
 
     /// Adds an entry without a deadline. Precondition: no entry has this key.
     #[inline]
-    pub fn insert(
+    pub(crate) fn insert(
         &mut self,
         hasher: &Hasher,
         (hash, key): (u64, &[u8]),
@@ -407,23 +407,28 @@ impl Table {
         }
     }
 
-    pub fn dictionaries(&self) -> &Dictionaries {
+    pub(crate) fn dictionaries(&self) -> &Dictionaries {
         &self.slabs.dictionaries
     }
 
-    pub fn dictionaries_mut(&mut self) -> &mut Dictionaries {
+    pub(crate) fn dictionaries_mut(&mut self) -> &mut Dictionaries {
         &mut self.slabs.dictionaries
     }
 
     /// Whether any key has the type of this module.
-    pub fn has_values_of(&self, module: Module) -> bool {
+    pub(crate) fn has_values_of(&self, module: Module) -> bool {
         self.slabs.has_objects_of(module)
     }
 
     /// Replaces an entry's value with a string only if that changes nothing but its bytes. If so,
     /// returns its stamp. Precondition: `key` is the entry's key.
     #[inline(always)]
-    pub fn overwrite(&mut self, position: Position, key: &[u8], string: &[u8]) -> Option<&Stamp> {
+    pub(crate) fn overwrite(
+        &mut self,
+        position: Position,
+        key: &[u8],
+        string: &[u8],
+    ) -> Option<&Stamp> {
         let slot = self.segments[position.segment as usize].slot(position.number);
         if slot.shape.holds(key, string) && !self.slabs.is_flagged(slot.shape, slot.record) {
             self.slabs.set_string(slot.shape, slot.record, string);
@@ -437,7 +442,7 @@ impl Table {
 
     /// Replaces an entry's value. Precondition: `key` is the entry's key.
     #[inline]
-    pub fn set(
+    pub(crate) fn set(
         &mut self,
         hasher: &Hasher,
         position: Position,
@@ -473,7 +478,7 @@ impl Table {
 
     /// A copy of an entry into which its value has been moved. The entry must be removed or given a
     /// new value next.
-    pub fn take_entry(&mut self, position: Position) -> Entry {
+    pub(crate) fn take_entry(&mut self, position: Position) -> Entry {
         let slot = self.slot(position);
         let value = self.slabs.take_value(slot.shape, slot.record);
         self.at(position).with_value(value)
@@ -481,14 +486,14 @@ impl Table {
 
     /// An entry's value, unless it is a string inside its record.
     #[inline(always)]
-    pub fn object_mut(&mut self, position: Position) -> Option<&mut Value> {
+    pub(crate) fn object_mut(&mut self, position: Position) -> Option<&mut Value> {
         let slot = self.slot(position);
         self.slabs.object_mut(slot.shape, slot.record)
     }
 
     /// An entry's value. A string is first made plain, and moved out of its record.
     #[inline(always)]
-    pub fn value_mut(&mut self, hasher: &Hasher, position: Position) -> &mut Value {
+    pub(crate) fn value_mut(&mut self, hasher: &Hasher, position: Position) -> &mut Value {
         if !self.slot(position).shape.has_object()
             || self.slabs.dictionaries.are_used() && self.value(position).compressed().is_some()
         {
@@ -508,7 +513,7 @@ impl Table {
         self.slabs.replace_object(shape, self.slot(position).record, value);
     }
 
-    pub fn remove(&mut self, hasher: &Hasher, position: Position) {
+    pub(crate) fn remove(&mut self, hasher: &Hasher, position: Position) {
         if self.slot_counts.is_some() {
             self.count_in_slot(position, -1, -isize::from(self.deadline(position) != 0));
         }
@@ -573,7 +578,11 @@ impl Table {
     }
 
     /// Relocates heap blocks until the budget is spent. Returns true at the end of the table.
-    pub fn defragment(&mut self, cursor: &mut DefragCursor, defrag: &mut Defrag<'_>) -> bool {
+    pub(crate) fn defragment(
+        &mut self,
+        cursor: &mut DefragCursor,
+        defrag: &mut Defrag<'_>,
+    ) -> bool {
         let has_objects = self.slabs.has_objects();
         while let Some(segment) = self.segments.get_mut(cursor.segment) {
             while has_objects && (cursor.number as usize) < segment.len() {

@@ -31,16 +31,16 @@ pub(in crate::engine::keyspace) struct Orders {
 
 impl Orders {
     #[inline]
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         self.bytes.get()
     }
 
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         (self.cached, self.bytes) = Default::default();
     }
 
     /// The entries whose hash is at least `from`, with their hashes, sorted by hash and key.
-    pub fn read<'a>(
+    pub(crate) fn read<'a>(
         &self,
         entries: Entries<'a>,
         hasher: &'a Hasher,

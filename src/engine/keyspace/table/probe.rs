@@ -20,7 +20,7 @@ pub(in crate::engine::keyspace) struct Probe<'a> {
 impl Table {
     /// The first stage, which prefetches the segment.
     #[inline(always)]
-    pub fn probe(&self, hash: u64) -> Probe<'_> {
+    pub(crate) fn probe(&self, hash: u64) -> Probe<'_> {
         let segment_number = self.segment_of(hash);
         let segment = &self.segments[segment_number as usize];
         prefetch_all(segment);
@@ -30,27 +30,27 @@ impl Table {
 
 impl<'a> Probe<'a> {
     #[inline(always)]
-    pub fn prefetch_index(&self) {
+    pub(crate) fn prefetch_index(&self) {
         self.segment.index.prefetch(self.hash);
     }
 
     /// If the key is missing, prefetches the slot that it would get.
     #[inline(always)]
-    pub fn prefetch_slot(&mut self) {
+    pub(crate) fn prefetch_slot(&mut self) {
         self.number = self.segment.index.first(self.hash);
         self.segment.prefetch_slot(self.number.unwrap_or(self.segment.len() as u32));
     }
 
     /// The result of [`Probe::prefetch_slot`].
     #[inline(always)]
-    pub fn position(&self) -> Option<Position> {
+    pub(crate) fn position(&self) -> Option<Position> {
         self.number.map(|number| Position { segment: self.segment_number, number })
     }
 
     /// Returns the entry's object, if it has one. Keys are not compared, so on rare occasions it is
     /// that of another key.
     #[inline(always)]
-    pub fn prefetch_record(&self) -> Option<&'a Value> {
+    pub(crate) fn prefetch_record(&self) -> Option<&'a Value> {
         let number = self.number?;
         self.segment.prefetch_deadline(number);
         let slot = self.segment.slot(number);

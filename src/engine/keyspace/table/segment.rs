@@ -28,10 +28,10 @@ const _: () = assert!(size_of::<Slot>() == 16 && size_of::<Segment>() == 192);
 /// The part of an entry that has a fixed size. The key and the value are in the slabs.
 #[derive(Debug, Default)]
 pub(super) struct Slot {
-    pub stamp: Stamp,
-    pub record: u32,
-    pub shape: Shape,
-    pub home: Home,
+    pub(crate) stamp: Stamp,
+    pub(crate) record: u32,
+    pub(crate) shape: Shape,
+    pub(crate) home: Home,
 }
 
 type Chunk = [Slot; CHUNK_SLOTS];
@@ -60,68 +60,68 @@ fn earliest(deadlines: impl IntoIterator<Item = Millis>) -> Millis {
 #[derive(Debug, Default)]
 #[repr(align(64))]
 pub(super) struct Segment {
-    pub index: Index,
+    pub(crate) index: Index,
     /// Invariant: there are just enough for the numbers in `index`, which are consecutive from 0.
     chunks: SmallVec<[Box<Chunk>; INLINE_CHUNKS]>,
     /// Indexed like `chunks`, but may be shorter or longer. Empty while no slot has a deadline.
     deadlines: Vec<Deadlines>,
     /// The lowest hash of the range.
-    pub start: u64,
+    pub(crate) start: u64,
     /// The number of top bits shared by all hashes in the range.
     depth: u8,
     /// No key has been added since [`Orders`](super::Orders) last sorted the segment.
-    pub has_current_order: Cell<bool>,
+    pub(crate) has_current_order: Cell<bool>,
     /// The number of slots with a deadline, and the earliest of them or 0.
     volatile: u32,
     first_deadline: Millis,
 }
 
 impl Segment {
-    pub fn new(start: u64, depth: u32, capacity: usize) -> Self {
+    pub(crate) fn new(start: u64, depth: u32, capacity: usize) -> Self {
         Self { index: Index::with_capacity(capacity), start, depth: depth as u8, ..Self::default() }
     }
 
-    pub fn depth(&self) -> u32 {
+    pub(crate) fn depth(&self) -> u32 {
         self.depth.into()
     }
 
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.index.len()
     }
 
-    pub fn capacity(&self) -> usize {
+    pub(crate) fn capacity(&self) -> usize {
         self.chunks.len() * CHUNK_SLOTS
     }
 
-    pub fn volatile_len(&self) -> usize {
+    pub(crate) fn volatile_len(&self) -> usize {
         self.volatile as usize
     }
 
     #[inline]
-    pub fn first_deadline(&self) -> Millis {
+    pub(crate) fn first_deadline(&self) -> Millis {
         self.first_deadline
     }
 
     /// The first hash after the range.
-    pub fn end(&self) -> Option<u64> {
+    pub(crate) fn end(&self) -> Option<u64> {
         (self.start | u64::MAX >> self.depth).checked_add(1)
     }
 
     #[inline(always)]
-    pub fn slot(&self, number: u32) -> &Slot {
+    pub(crate) fn slot(&self, number: u32) -> &Slot {
         debug_assert!((number as usize) < self.len());
         &self.chunks[number as usize / CHUNK_SLOTS][number as usize % CHUNK_SLOTS]
     }
 
     #[inline(always)]
-    pub fn slot_mut(&mut self, number: u32) -> &mut Slot {
+    pub(crate) fn slot_mut(&mut self, number: u32) -> &mut Slot {
         &mut self.chunks[number as usize / CHUNK_SLOTS][number as usize % CHUNK_SLOTS]
     }
 
     /// Prefetches a slot, which may be the next free one, and what leads to its deadline.
     #[inline(always)]
-    pub fn prefetch_slot(&self, number: u32) {
+    pub(crate) fn prefetch_slot(&self, number: u32) {
         if let Some(chunk) = self.chunks.get(number as usize / CHUNK_SLOTS) {
             prefetch(&chunk[number as usize % CHUNK_SLOTS]);
         }
@@ -131,7 +131,7 @@ impl Segment {
     }
 
     #[inline(always)]
-    pub fn prefetch_deadline(&self, number: u32) {
+    pub(crate) fn prefetch_deadline(&self, number: u32) {
         if let Some(deadline) = self.deadline_cell(number) {
             prefetch(deadline);
         }
@@ -144,17 +144,17 @@ impl Segment {
     }
 
     #[inline(always)]
-    pub fn deadline(&self, number: u32) -> Millis {
+    pub(crate) fn deadline(&self, number: u32) -> Millis {
         self.stored_deadline(number).ms()
     }
 
     #[inline(always)]
-    pub fn stored_deadline(&self, number: u32) -> StoredDeadline {
+    pub(crate) fn stored_deadline(&self, number: u32) -> StoredDeadline {
         self.deadline_cell(number).copied().unwrap_or_default()
     }
 
     /// The deadlines up to `last_ms`, with the numbers of their slots.
-    pub fn deadlines_until(&self, last_ms: Millis) -> impl Iterator<Item = (Millis, u32)> {
+    pub(crate) fn deadlines_until(&self, last_ms: Millis) -> impl Iterator<Item = (Millis, u32)> {
         let is_due = move |deadline_ms| (1..=last_ms).contains(&deadline_ms);
         let chunks = self.deadlines.iter().zip((0..).step_by(CHUNK_SLOTS));
         chunks
@@ -168,7 +168,7 @@ impl Segment {
 
     /// Sets or clears a slot's deadline. Returns the time of the old one.
     #[inline]
-    pub fn set_deadline(&mut self, number: u32, new: StoredDeadline) -> Millis {
+    pub(crate) fn set_deadline(&mut self, number: u32, new: StoredDeadline) -> Millis {
         let old = self.stored_deadline(number);
         if old != new {
             self.change_deadline(number as usize, old.ms(), new);
@@ -177,7 +177,7 @@ impl Segment {
     }
 
     /// Moves the TTLs along with a step of the clock. Calls `moved` with each old and new time.
-    pub fn follow_step(&mut self, step: Skew, mut moved: impl FnMut(Millis, Millis)) {
+    pub(crate) fn follow_step(&mut self, step: Skew, mut moved: impl FnMut(Millis, Millis)) {
         for Deadlines { all, first } in &mut self.deadlines {
             let Some(all) = all else { continue };
             for deadline in all.iter_mut().filter(|it| it.after(step) != **it) {
@@ -218,7 +218,7 @@ impl Segment {
 
     /// Adds a slot without a deadline, and returns its number.
     #[inline]
-    pub fn push(&mut self, hash: u64, slot: Slot) -> u32 {
+    pub(crate) fn push(&mut self, hash: u64, slot: Slot) -> u32 {
         // A segment half as large splits regardless of its depth.
         let number = u32::try_from(self.len()).ok().filter(|number| *number < Index::MAX);
         let number = number.expect("invariant: so many hashes never agree");
@@ -232,7 +232,7 @@ impl Segment {
     }
 
     /// Removes a slot with its deadline, and gives its number to the last slot.
-    pub fn swap_remove(&mut self, number: u32) -> Slot {
+    pub(crate) fn swap_remove(&mut self, number: u32) -> Slot {
         let last = self.len() as u32 - 1;
         let (home, home_of_last) = (self.slot(number).home, self.slot(last).home);
         self.index.remove(home, number);
@@ -249,12 +249,12 @@ impl Segment {
     }
 
     /// The slots with their deadlines, in order of their numbers.
-    pub fn into_slots(mut self) -> impl Iterator<Item = (Slot, StoredDeadline)> {
+    pub(crate) fn into_slots(mut self) -> impl Iterator<Item = (Slot, StoredDeadline)> {
         let numbers = 0..self.len() as u32;
         numbers.map(move |number| (mem::take(self.slot_mut(number)), self.stored_deadline(number)))
     }
 
-    pub fn defragment(&mut self, defrag: &mut Defrag<'_>) {
+    pub(crate) fn defragment(&mut self, defrag: &mut Defrag<'_>) {
         self.index.defragment(defrag);
         self.chunks.iter_mut().for_each(|chunk| defrag.boxed_with(chunk, empty_chunk));
         defrag.vec(&mut self.deadlines);
@@ -264,7 +264,7 @@ impl Segment {
     }
 
     #[cfg(test)]
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         let of_deadlines = |chunk: &Deadlines| chunk.all.as_deref().map_or(0, size_of_val);
         self.index.heap_bytes()
             + self.chunks.len() * size_of::<Chunk>()

@@ -21,10 +21,10 @@ use crate::engine::types::string::StringRef;
 use crate::engine::types::value::{Value, ValueRef};
 use crate::sys::{copy_cold, prefetch, prefetch_start};
 
-pub const PAGE_BYTES: usize = 64 << 10;
+pub(crate) const PAGE_BYTES: usize = 64 << 10;
 
 /// Longer records would leave too much of a page unused.
-pub const RECORD_BYTES_MAX: usize = 8 << 10;
+pub(crate) const RECORD_BYTES_MAX: usize = 8 << 10;
 
 /// A record starts with the length of its key.
 const HEADER_BYTES: usize = 2;
@@ -33,7 +33,7 @@ const HEADER_BYTES: usize = 2;
 const COMPRESSED: u16 = 1 << 15;
 
 /// 48 KiB, which is one of the allocator's size classes.
-pub const OBJECTS_PER_PAGE: usize = 2048;
+pub(crate) const OBJECTS_PER_PAGE: usize = 2048;
 
 /// A class is compacted when its holes exceed this share of its records, or either limit. Filling
 /// the most holes takes about 300 µs.
@@ -97,30 +97,30 @@ impl Shape {
 
     /// The shape of a record with this key and string, if they fit in one.
     #[inline]
-    pub fn of_string(key: &[u8], string: &[u8]) -> Option<Self> {
+    pub(crate) fn of_string(key: &[u8], string: &[u8]) -> Option<Self> {
         let len = HEADER_BYTES + key.len() + string.len();
         (len <= RECORD_BYTES_MAX).then(|| Self::of_len(len))
     }
 
     #[inline]
-    pub fn of_object(key: &[u8]) -> Self {
+    pub(crate) fn of_object(key: &[u8]) -> Self {
         let Self { class, slack } = Self::of_string(key, &[]).unwrap_or_default();
         Self { class: class + 1, slack }
     }
 
     /// Whether this is the shape of a record with this key and string.
     #[inline(always)]
-    pub fn holds(self, key: &[u8], string: &[u8]) -> bool {
+    pub(crate) fn holds(self, key: &[u8], string: &[u8]) -> bool {
         !self.has_object() && self.len() == HEADER_BYTES + key.len() + string.len()
     }
 
     #[inline(always)]
-    pub fn has_object(self) -> bool {
+    pub(crate) fn has_object(self) -> bool {
         !self.class.is_multiple_of(2)
     }
 
     #[inline(always)]
-    pub fn footprint(self) -> usize {
+    pub(crate) fn footprint(self) -> usize {
         self.geometry().footprint.into()
     }
 
@@ -135,7 +135,7 @@ impl Shape {
     }
 
     #[inline(always)]
-    pub fn class(self) -> usize {
+    pub(crate) fn class(self) -> usize {
         self.class.into()
     }
 
@@ -266,14 +266,14 @@ pub(super) struct Slabs {
     classes: Vec<Class>,
     /// The number of objects that have the type of each module.
     module_objects: [usize; Module::ALL.len()],
-    pub dictionaries: Dictionaries,
+    pub(crate) dictionaries: Dictionaries,
 }
 
 impl Slabs {
     /// The key and the string of a record. The string is empty if the record has an object, and
     /// in its stored form if it is compressed.
     #[inline(always)]
-    pub fn record(&self, shape: Shape, number: u32) -> (&[u8], &[u8]) {
+    pub(crate) fn record(&self, shape: Shape, number: u32) -> (&[u8], &[u8]) {
         let (header, rest) = self.header_and_rest(shape, number);
         rest.split_at_checked(header).unwrap_or_else(|| split_compressed(header, rest))
     }
@@ -289,7 +289,7 @@ impl Slabs {
     }
 
     #[inline(always)]
-    pub fn get(&self, shape: Shape, number: u32) -> (&[u8], ValueRef<'_>) {
+    pub(crate) fn get(&self, shape: Shape, number: u32) -> (&[u8], ValueRef<'_>) {
         let (header, rest) = self.header_and_rest(shape, number);
         // The bounds check doubles as the test of the flag, so plain strings pay nothing for it.
         let Some((key, string)) = rest.split_at_checked(header) else {
@@ -304,13 +304,13 @@ impl Slabs {
     }
 
     #[inline(always)]
-    pub fn object(&self, shape: Shape, number: u32) -> Option<&Value> {
+    pub(crate) fn object(&self, shape: Shape, number: u32) -> Option<&Value> {
         shape.has_object().then(|| self.classes[shape.class()].object(number))
     }
 
     /// Prefetches the first two cache lines of a record, and its object, which it returns.
     #[inline(always)]
-    pub fn prefetch(&self, shape: Shape, number: u32) -> Option<&Value> {
+    pub(crate) fn prefetch(&self, shape: Shape, number: u32) -> Option<&Value> {
         let (page, offset) = shape.locate(number);
         let start = self.classes[shape.class()].pages[page].as_ptr().wrapping_add(offset);
         prefetch(start);
@@ -318,18 +318,18 @@ impl Slabs {
         self.object(shape, number).inspect(|object| prefetch_start(*object))
     }
 
-    pub fn has_objects(&self) -> bool {
+    pub(crate) fn has_objects(&self) -> bool {
         self.classes.iter().any(|class| !class.objects.is_empty())
     }
 
     #[inline(always)]
-    pub fn object_mut(&mut self, shape: Shape, number: u32) -> Option<&mut Value> {
+    pub(crate) fn object_mut(&mut self, shape: Shape, number: u32) -> Option<&mut Value> {
         shape.has_object().then(|| self.classes[shape.class()].object_mut(number))
     }
 
     /// Whether a record holds a compressed string.
     #[inline(always)]
-    pub fn is_flagged(&self, shape: Shape, number: u32) -> bool {
+    pub(crate) fn is_flagged(&self, shape: Shape, number: u32) -> bool {
         self.dictionaries.are_used() && {
             let (header, rest) = self.header_and_rest(shape, number);
             header > rest.len()
@@ -338,13 +338,13 @@ impl Slabs {
 
     /// Declares the string of a record to be the stored form of a compressed one.
     #[cold]
-    pub fn flag(&mut self, shape: Shape, number: u32) {
+    pub(crate) fn flag(&mut self, shape: Shape, number: u32) {
         self.toggle_flag(shape, number, 1);
     }
 
     /// Must precede the replacement of a record's string.
     #[inline(always)]
-    pub fn unflag(&mut self, shape: Shape, number: u32) {
+    pub(crate) fn unflag(&mut self, shape: Shape, number: u32) {
         if self.is_flagged(shape, number) {
             self.toggle_flag(shape, number, -1);
         }
@@ -363,7 +363,7 @@ impl Slabs {
     /// Replaces the string of a record, which must not be flagged. `shape` is the new one, and must
     /// be of the same class.
     #[inline(always)]
-    pub fn set_string(&mut self, shape: Shape, number: u32, string: &[u8]) {
+    pub(crate) fn set_string(&mut self, shape: Shape, number: u32, string: &[u8]) {
         let (page, offset) = shape.locate(number);
         let end = offset + shape.len();
         copy_cold(&mut self.classes[shape.class()].pages[page][end - string.len()..end], string);
@@ -371,7 +371,7 @@ impl Slabs {
 
     /// Adds a record and returns its number. If it has an object, that is a placeholder.
     #[inline]
-    pub fn insert(&mut self, shape: Shape, key: &[u8], string: &[u8]) -> u32 {
+    pub(crate) fn insert(&mut self, shape: Shape, key: &[u8], string: &[u8]) -> u32 {
         if self.classes.len() <= shape.class() {
             self.classes.resize_with(shape.class() + 1, Class::default);
         }
@@ -392,7 +392,7 @@ impl Slabs {
     }
 
     /// Moves the value out of a record, which must be removed or given a new value next.
-    pub fn take_value(&mut self, shape: Shape, number: u32) -> Value {
+    pub(crate) fn take_value(&mut self, shape: Shape, number: u32) -> Value {
         match shape.has_object() {
             true => self.replace_object(shape, number, Value::PLACEHOLDER),
             false if self.is_flagged(shape, number) => self.get(shape, number).1.to_value(),
@@ -403,7 +403,7 @@ impl Slabs {
     /// The only way to change the type of an object, or whether it is compressed. Precondition: the
     /// record has one.
     #[inline]
-    pub fn replace_object(&mut self, shape: Shape, number: u32, new: Value) -> Value {
+    pub(crate) fn replace_object(&mut self, shape: Shape, number: u32, new: Value) -> Value {
         if let Some(module) = new.view().module() {
             self.module_objects[module as usize] += 1;
         }
@@ -420,14 +420,19 @@ impl Slabs {
         old
     }
 
-    pub fn has_objects_of(&self, module: Module) -> bool {
+    pub(crate) fn has_objects_of(&self, module: Module) -> bool {
         self.module_objects[module as usize] > 0
     }
 
     /// Removes a record and its object. If other records of the class move as a result, calls
     /// `on_move` with the key and the old and new number of each.
     #[inline]
-    pub fn remove(&mut self, shape: Shape, number: u32, on_move: impl FnMut(&[u8], u32, u32)) {
+    pub(crate) fn remove(
+        &mut self,
+        shape: Shape,
+        number: u32,
+        on_move: impl FnMut(&[u8], u32, u32),
+    ) {
         if shape.has_object() {
             self.replace_object(shape, number, Value::PLACEHOLDER);
         }
@@ -464,7 +469,7 @@ impl Slabs {
     }
 
     /// Frees one of `parts` equal parts of the memory. No record can be read afterwards.
-    pub fn free_part(&mut self, parts: usize) {
+    pub(crate) fn free_part(&mut self, parts: usize) {
         for Class { pages, objects, .. } in &mut self.classes {
             pages.truncate(pages.len() - pages.len().div_ceil(parts));
             let in_last = objects.last().map_or(0, Vec::len);
@@ -475,7 +480,11 @@ impl Slabs {
     }
 
     /// Relocates the pages, but not the blocks that objects own. The cursor is a class and a page.
-    pub fn defragment(&mut self, cursor: &mut (usize, usize), defrag: &mut Defrag<'_>) -> bool {
+    pub(crate) fn defragment(
+        &mut self,
+        cursor: &mut (usize, usize),
+        defrag: &mut Defrag<'_>,
+    ) -> bool {
         while let Some(Class { pages, objects, .. }) = self.classes.get_mut(cursor.0) {
             let count = pages.len() + objects.len();
             let is_done = defrag.walk(&mut cursor.1, count, |defrag, page| {
@@ -494,7 +503,7 @@ impl Slabs {
 
     /// The allocated size of the pages.
     #[cfg(test)]
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         fn of<T>(pages: &[Vec<T>]) -> usize {
             let of_page = |page: &Vec<T>| allocated(page.capacity() * size_of::<T>());
             size_of_val(pages) + pages.iter().map(of_page).sum::<usize>()

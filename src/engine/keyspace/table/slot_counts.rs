@@ -9,10 +9,10 @@ const PAGE_SLOTS: usize = 128;
 const PAGES: usize = SLOT_COUNT as usize / PAGE_SLOTS;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct KeyCounts {
-    pub keys: usize,
+pub(crate) struct KeyCounts {
+    pub(crate) keys: usize,
     /// The keys with a TTL.
-    pub volatile: usize,
+    pub(crate) volatile: usize,
 }
 
 #[derive(Debug)]
@@ -20,7 +20,7 @@ pub(super) struct SlotCounts([Option<Box<[KeyCounts; PAGE_SLOTS]>>; PAGES]);
 
 impl SlotCounts {
     #[inline(never)]
-    pub fn add(&mut self, key: &[u8], keys: isize, volatile: isize) {
+    pub(crate) fn add(&mut self, key: &[u8], keys: isize, volatile: isize) {
         let slot = usize::from(key_slot(key));
         let new_page = || Box::new([KeyCounts::default(); PAGE_SLOTS]);
         let counts = &mut self.0[slot / PAGE_SLOTS].get_or_insert_with(new_page)[slot % PAGE_SLOTS];
@@ -31,18 +31,18 @@ impl SlotCounts {
 
 impl Table {
     /// Starts counting. This reads every key.
-    pub fn count_slots(&mut self) {
+    pub(crate) fn count_slots(&mut self) {
         let mut counts = Box::new(SlotCounts([const { None }; PAGES]));
         self.iter().for_each(|entry| counts.add(entry.key, 1, (entry.deadline_ms != 0).into()));
         self.slot_counts = Some(counts);
     }
 
-    pub fn stop_counting_slots(&mut self) {
+    pub(crate) fn stop_counting_slots(&mut self) {
         self.slot_counts = None;
     }
 
     /// The keys in these slots. `whole` is the slot of all keys, if the database is whole.
-    pub fn counts_in(&self, slots: &SlotSet, whole: Option<u16>) -> KeyCounts {
+    pub(crate) fn counts_in(&self, slots: &SlotSet, whole: Option<u16>) -> KeyCounts {
         match whole {
             Some(slot) if slots.contains(slot) => {
                 KeyCounts { keys: self.len(), volatile: self.volatile_len() }
@@ -55,12 +55,12 @@ impl Table {
         }
     }
 
-    pub fn counts_slots(&self) -> bool {
+    pub(crate) fn counts_slots(&self) -> bool {
         self.slot_counts.is_some()
     }
 
     /// Zero unless [`Table::count_slots`] has been called.
-    pub fn slot_counts(&self, slot: u16) -> KeyCounts {
+    pub(crate) fn slot_counts(&self, slot: u16) -> KeyCounts {
         let slot = usize::from(slot);
         let page = self.slot_counts.as_ref().and_then(|it| it.0.get(slot / PAGE_SLOTS)?.as_ref());
         page.map_or_else(KeyCounts::default, |page| page[slot % PAGE_SLOTS])

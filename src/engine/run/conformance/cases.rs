@@ -11,8 +11,8 @@ use crate::engine::testing::{advance, engine, send};
 use crate::engine::types::string::compression::tests::compress_all;
 use crate::engine::types::value::ValueRef;
 
-pub struct Case<'a> {
-    pub sample: &'a Sample,
+pub(crate) struct Case<'a> {
+    pub(crate) sample: &'a Sample,
     /// Holds the fixture. Copying it is much faster than running its commands again.
     template: &'a Engine,
     /// All strings are compressed, after the setup.
@@ -21,7 +21,7 @@ pub struct Case<'a> {
 
 impl Case<'_> {
     /// An engine with the fixture and the sample's setup.
-    pub fn engine(&self) -> Engine {
+    pub(crate) fn engine(&self) -> Engine {
         let mut engine = engine();
         let entry = self.template.keyspace.peek(0, b"k").expect("a fixture creates `k`");
         let deadline = Deadline::from(entry.deadline());
@@ -37,15 +37,15 @@ impl Case<'_> {
     }
 
     /// The same case without compression, if it has any.
-    pub fn plain(&self) -> Option<Self> {
+    pub(crate) fn plain(&self) -> Option<Self> {
         self.is_compressed.then_some(Self { is_compressed: false, ..*self })
     }
 
-    pub fn command(&self) -> Vec<Vec<u8>> {
+    pub(crate) fn command(&self) -> Vec<Vec<u8>> {
         samples::expand(&self.sample.line, 1)
     }
 
-    pub fn run(&self, engine: &mut Engine) -> String {
+    pub(crate) fn run(&self, engine: &mut Engine) -> String {
         let reply = send(engine, 1, &self.command());
         assert_eq!(engine.keyspace.memory(), engine.keyspace.recount_memory(), "memory count");
         reply
@@ -53,7 +53,7 @@ impl Case<'_> {
 }
 
 /// Checks every case of the wanted samples, and reports all that fail.
-pub fn check(is_wanted: fn(&Sample) -> bool, mut check: impl FnMut(&Case<'_>)) {
+pub(crate) fn check(is_wanted: fn(&Sample) -> bool, mut check: impl FnMut(&Case<'_>)) {
     let (mut templates, mut failures) = (BTreeMap::new(), Vec::new());
     for sample in samples::all().iter().filter(|sample| is_wanted(sample)) {
         for &fixture in &sample.fixtures {

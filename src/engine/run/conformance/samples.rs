@@ -10,25 +10,25 @@ use crate::engine::testing::{engine, send, words};
 use crate::engine::types::value::Value;
 
 /// The numbers of elements in a fixture.
-pub const COMPACT: usize = 3;
-pub const LARGE: usize = 160;
+pub(crate) const COMPACT: usize = 3;
+pub(crate) const LARGE: usize = 160;
 
-pub struct Sample {
+pub(crate) struct Sample {
     /// The top-level row, which is `spec` unless that is a subcommand.
-    pub command: &'static CommandSpec,
-    pub spec: &'static CommandSpec,
-    pub line: String,
+    pub(crate) command: &'static CommandSpec,
+    pub(crate) spec: &'static CommandSpec,
+    pub(crate) line: String,
     /// The arguments of `line` that name the command.
-    pub name_len: usize,
+    pub(crate) name_len: usize,
     /// The command cannot succeed in a lone engine.
-    pub fails: bool,
-    pub setup: &'static str,
+    pub(crate) fails: bool,
+    pub(crate) setup: &'static str,
     /// The sample must succeed with the compact form of the first.
-    pub fixtures: Vec<&'static str>,
+    pub(crate) fixtures: Vec<&'static str>,
 }
 
 /// Runs commands that are separated by `|`. One with `{}` runs once for each round.
-pub fn run_lines(engine: &mut Engine, lines: &str, rounds: usize) -> Result<(), String> {
+pub(crate) fn run_lines(engine: &mut Engine, lines: &str, rounds: usize) -> Result<(), String> {
     for line in lines.split_terminator(" | ") {
         for round in 1..=if line.contains("{}") { rounds } else { 1 } {
             let reply = send(engine, round << 32, &expand(line, round));
@@ -40,7 +40,7 @@ pub fn run_lines(engine: &mut Engine, lines: &str, rounds: usize) -> Result<(), 
     Ok(())
 }
 
-pub fn expand(line: &str, round: usize) -> Vec<Vec<u8>> {
+pub(crate) fn expand(line: &str, round: usize) -> Vec<Vec<u8>> {
     let library = || {
         let read_only = "callback=function() end, flags={'no-writes'}";
         format!(
@@ -59,25 +59,25 @@ pub fn expand(line: &str, round: usize) -> Vec<Vec<u8>> {
     words(&line.replace("{}", &round.to_string())).into_iter().map(expand).collect()
 }
 
-pub fn filled(fixture: &str, len: usize) -> Engine {
+pub(crate) fn filled(fixture: &str, len: usize) -> Engine {
     let mut engine = engine();
     run_lines(&mut engine, fixture, len).unwrap();
     engine
 }
 
-pub fn fixtures() -> impl Iterator<Item = &'static str> {
+pub(crate) fn fixtures() -> impl Iterator<Item = &'static str> {
     FAMILIES.iter().flat_map(|family| family.fixtures).copied()
 }
 
 /// A short string, and then the last fixture of each data type that has a large form.
-pub fn one_of_each_type() -> Vec<&'static str> {
+pub(crate) fn one_of_each_type() -> Vec<&'static str> {
     let type_of = |it| filled(it, COMPACT).keyspace.peek(0, b"k").unwrap().value.type_name();
     let by_type: BTreeMap<_, _> =
         fixtures().filter(|it| it.contains("{}")).map(|it| (type_of(it), it)).collect();
     ["SET k 1"].into_iter().chain(by_type.into_values()).collect()
 }
 
-pub fn all() -> Vec<Sample> {
+pub(crate) fn all() -> Vec<Sample> {
     let (mut samples, of_each_type) = (Vec::new(), one_of_each_type());
     for family in FAMILIES {
         let own = if family.fixtures.is_empty() { &of_each_type[..] } else { family.fixtures };

@@ -26,7 +26,7 @@ const PRUNED_KEYS_MIN: usize = 1024;
 /// Each index is that of the last entry with some effect. It is pending until it is applied. The
 /// caller bounds the size of the entries that it adds.
 #[derive(Default)]
-pub struct PendingWrites {
+pub(crate) struct PendingWrites {
     /// The hashes of written keys, whatever their database.
     keys: HashTable<(u64, Index)>,
     prune_at_len: usize,
@@ -42,17 +42,17 @@ pub struct PendingWrites {
 
 impl PendingWrites {
     /// Adds an entry that has no effect except for its timestamp.
-    pub fn add_tick(&mut self, at_ms: Millis) {
+    pub(crate) fn add_tick(&mut self, at_ms: Millis) {
         self.clock_ms = self.clock_ms.max(at_ms);
     }
 
     /// Adds an entry that may change any key.
-    pub fn add_unknown(&mut self, index: Index) {
+    pub(crate) fn add_unknown(&mut self, index: Index) {
         (self.changes_something, self.changes_anything, self.may_block) = (index, index, index);
     }
 
     /// Adds the commands of an entry. Precondition: entries are added in log order.
-    pub fn add_batch(&mut self, engine: &Engine, index: Index, commands: Commands<'_>) {
+    pub(crate) fn add_batch(&mut self, engine: &Engine, index: Index, commands: Commands<'_>) {
         let (keyspace, applied) = (&engine.keyspace, Index(engine.keyspace.entry_index()));
         self.forget_applied(applied);
         self.changes_something = index;
@@ -83,7 +83,7 @@ impl PendingWrites {
     }
 
     /// Whether the pending entries may change the result of any of these reads.
-    pub fn conflicts_with(&mut self, engine: &Engine, mut reads: Commands<'_>) -> bool {
+    pub(crate) fn conflicts_with(&mut self, engine: &Engine, mut reads: Commands<'_>) -> bool {
         let (keyspace, applied) = (&engine.keyspace, Index(engine.keyspace.entry_index()));
         self.forget_applied(applied);
         let clock_ms = keyspace.steps.cluster_time(self.clock_ms);

@@ -127,7 +127,7 @@ const fn docs(since: &'static str, complexity: &'static str, summary: &'static s
 }
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("eval", -3, RUN_LOGGED, Keys::NONE, eval,
         docs("2.6.0", DEPENDS, "Runs a script."))
         .takes("script:string numkeys:integer key:key#0?* arg:string?*")

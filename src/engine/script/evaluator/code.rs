@@ -4,7 +4,7 @@ use super::values::{Global, Value};
 
 /// The instructions that the evaluator supports. `Other` falls back to Lua.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Operation {
+pub(crate) enum Operation {
     Move,
     Boolean,
     Nil,
@@ -29,7 +29,7 @@ pub enum Operation {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Arithmetic {
+pub(crate) enum Arithmetic {
     Sum,
     Difference,
     Product,
@@ -39,29 +39,29 @@ pub enum Arithmetic {
 
 /// The operands use Lua's names. For a jump, `b` is the target.
 #[derive(Clone, Copy, Debug)]
-pub struct Instruction {
-    pub operation: Operation,
-    pub a: u8,
-    pub b: u16,
-    pub c: u16,
+pub(crate) struct Instruction {
+    pub(crate) operation: Operation,
+    pub(crate) a: u8,
+    pub(crate) b: u16,
+    pub(crate) c: u16,
 }
 
 /// Operands below this are registers, and the rest are constants.
-pub const REGISTERS: usize = 256;
+pub(crate) const REGISTERS: usize = 256;
 
 #[derive(Debug, Default)]
-pub struct Code {
-    pub instructions: Vec<Instruction>,
-    pub constants: Vec<Value>,
+pub(crate) struct Code {
+    pub(crate) instructions: Vec<Instruction>,
+    pub(crate) constants: Vec<Value>,
     /// The string constants.
-    pub literals: Vec<Literal>,
-    pub registers: usize,
-    pub parameters: usize,
+    pub(crate) literals: Vec<Literal>,
+    pub(crate) registers: usize,
+    pub(crate) parameters: usize,
 }
 
 /// How a function gets its keys and arguments.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Entry {
+pub(crate) enum Entry {
     /// As the globals KEYS and ARGV.
     Script,
     /// As its first two parameters.
@@ -69,10 +69,10 @@ pub enum Entry {
 }
 
 #[derive(Debug)]
-pub struct Literal {
-    pub text: Box<[u8]>,
+pub(crate) struct Literal {
+    pub(crate) text: Box<[u8]>,
     /// Caches [`Global::named`] for this string.
-    pub names: Option<(Global, Global)>,
+    pub(crate) names: Option<(Global, Global)>,
 }
 
 /// The standard Lua 5.1 bytecode header for a 64-bit little-endian machine.
@@ -80,7 +80,7 @@ const HEADER: &[u8] = b"\x1bLua\x51\x00\x01\x04\x08\x04\x08\x00";
 
 impl Code {
     /// Returns `None` for any other format.
-    pub fn read(dump: &[u8], entry: Entry) -> Option<Self> {
+    pub(crate) fn read(dump: &[u8], entry: Entry) -> Option<Self> {
         let mut reader = Reader(dump.strip_prefix(HEADER)?);
         let _source = reader.text()?;
         // These follow the first and last line, and the number of upvalues.

@@ -34,13 +34,13 @@ use values::{Global, Heap, Span, Value, Values};
 const BACKOFF_RUNS: u8 = 15;
 
 /// A script decoded for the evaluator.
-pub struct Program {
+pub(crate) struct Program {
     code: Code,
     backoff: u8,
 }
 
 /// Working memory, reused by all scripts.
-pub struct Scratch {
+pub(crate) struct Scratch {
     registers: [Value; REGISTERS],
     heap: Heap,
 }
@@ -52,19 +52,19 @@ impl Default for Scratch {
 }
 
 impl Program {
-    pub fn of(script: &mlua::Function) -> Option<Self> {
+    pub(crate) fn of(script: &mlua::Function) -> Option<Self> {
         Code::read(&script.dump(true), Entry::Script).map(|code| Self { code, backoff: 0 })
     }
 
     /// For a function that a library has registered. Its bytecode stands in for the size of its
     /// source.
-    pub fn of_callback(callback: &mlua::Function) -> Option<Self> {
+    pub(crate) fn of_callback(callback: &mlua::Function) -> Option<Self> {
         let dump = Some(callback.dump(true)).filter(|it| it.len() <= SHORTCUT_SOURCE_BYTES_MAX)?;
         Code::read(&dump, Entry::Callback).map(|code| Self { code, backoff: 0 })
     }
 
     /// The memory of the program as an item of a half-full map.
-    pub fn footprint(&self) -> usize {
+    pub(crate) fn footprint(&self) -> usize {
         let Code { instructions, constants, literals, .. } = &self.code;
         let texts: usize = literals.iter().map(|it| allocated(it.text.len())).sum();
         let lists =
@@ -73,7 +73,7 @@ impl Program {
     }
 
     /// Returns whether the script finished and the service accepted its result.
-    pub fn run(
+    pub(crate) fn run(
         &mut self,
         Scratch { registers, heap }: &mut Scratch,
         [keys, arguments]: [&[&[u8]]; 2],

@@ -12,7 +12,7 @@ use crate::sys::lua::{Service, Token};
 /// Every payload is a 64-bit integer, so that the compiler keeps a value in two CPU registers.
 /// Copying a value with smaller fields causes pipeline stalls.
 #[derive(Clone, Copy, Debug)]
-pub enum Value {
+pub(crate) enum Value {
     Nil,
     False,
     True,
@@ -31,11 +31,11 @@ pub enum Value {
 }
 
 impl Value {
-    pub fn is_true(self) -> bool {
+    pub(crate) fn is_true(self) -> bool {
         !matches!(self, Self::Nil | Self::False)
     }
 
-    pub fn as_number(self) -> Option<f64> {
+    pub(crate) fn as_number(self) -> Option<f64> {
         if let Self::Number(bits) = self { Some(f64::from_bits(bits)) } else { None }
     }
 }
@@ -54,7 +54,7 @@ impl From<f64> for Value {
 
 /// A range in the heap, with the start in the upper 32 bits and the end in the lower 32.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Span(u64);
+pub(crate) struct Span(u64);
 
 impl Span {
     /// Returns `None` if the range would extend beyond `max`.
@@ -70,7 +70,7 @@ impl Span {
 /// The global tables and functions that the evaluator supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u64)]
-pub enum Global {
+pub(crate) enum Global {
     Environment,
     Keys,
     Arguments,
@@ -88,7 +88,7 @@ pub enum Global {
 
 impl Global {
     /// Looks up a name. Returns the table that holds it, and its value there.
-    pub fn named(name: &[u8]) -> Option<(Self, Self)> {
+    pub(crate) fn named(name: &[u8]) -> Option<(Self, Self)> {
         Some(match name {
             b"KEYS" => (Self::Environment, Self::Keys),
             b"ARGV" => (Self::Environment, Self::Arguments),
@@ -111,13 +111,13 @@ const DEPTH_MAX: u32 = 4;
 
 /// The strings and lists that a script has created.
 #[derive(Default)]
-pub struct Heap {
+pub(crate) struct Heap {
     texts: Vec<u8>,
     lists: Vec<Value>,
 }
 
 impl Heap {
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.texts.clear();
         self.lists.clear();
     }
@@ -128,14 +128,14 @@ impl Heap {
         Some(Value::Text(span))
     }
 
-    pub fn list(&mut self, values: &[Value]) -> Option<Value> {
+    pub(crate) fn list(&mut self, values: &[Value]) -> Option<Value> {
         let span = Span::within(self.lists.len(), values.len(), SHORTCUT_VALUES_MAX)?;
         self.lists.extend_from_slice(values);
         values.iter().all(|it| !matches!(it, Value::Nil)).then_some(Value::List(span))
     }
 
     /// The value of the reply to the last command.
-    pub fn reply(&mut self, service: &mut impl Service) -> Option<Value> {
+    pub(crate) fn reply(&mut self, service: &mut impl Service) -> Option<Value> {
         match service.next() {
             Token::Number(number) => Some(number.into()),
             Token::Boolean(value) => Some(value.into()),
@@ -158,16 +158,16 @@ impl Heap {
 }
 
 /// The storage that the values of one run refer to.
-pub struct Values<'a> {
-    pub literals: &'a [Literal],
-    pub keys: &'a [&'a [u8]],
-    pub arguments: &'a [&'a [u8]],
-    pub heap: &'a mut Heap,
+pub(crate) struct Values<'a> {
+    pub(crate) literals: &'a [Literal],
+    pub(crate) keys: &'a [&'a [u8]],
+    pub(crate) arguments: &'a [&'a [u8]],
+    pub(crate) heap: &'a mut Heap,
 }
 
 impl Values<'_> {
     #[inline]
-    pub fn token(&self, value: Value) -> Token<'_> {
+    pub(crate) fn token(&self, value: Value) -> Token<'_> {
         match value {
             Value::Nil => Token::Nil,
             Value::False | Value::True => Token::Boolean(value.is_true()),
@@ -181,7 +181,7 @@ impl Values<'_> {
     }
 
     /// Converts a number, or a string of decimal digits, to a float.
-    pub fn number(&self, value: Value) -> Option<f64> {
+    pub(crate) fn number(&self, value: Value) -> Option<f64> {
         if let Some(number) = value.as_number() {
             return Some(number);
         }
@@ -193,7 +193,7 @@ impl Values<'_> {
     }
 
     #[inline]
-    pub fn length(&self, value: Value) -> Option<usize> {
+    pub(crate) fn length(&self, value: Value) -> Option<usize> {
         match value {
             Value::Global(Global::Keys) => Some(self.keys.len()),
             Value::Global(Global::Arguments) => Some(self.arguments.len()),
@@ -203,7 +203,7 @@ impl Values<'_> {
     }
 
     #[inline(always)]
-    pub fn index(&self, table: Value, key: Value) -> Option<Value> {
+    pub(crate) fn index(&self, table: Value, key: Value) -> Option<Value> {
         let at = match (table, key) {
             (Value::Global(table), Value::Literal(name)) => {
                 let (holder, named) = self.literals[name].names?;
@@ -221,14 +221,19 @@ impl Values<'_> {
     }
 
     #[inline]
-    pub fn are_equal(&self, left: Value, right: Value) -> Option<bool> {
+    pub(crate) fn are_equal(&self, left: Value, right: Value) -> Option<bool> {
         match (self.token(left), self.token(right)) {
             (Token::Other, Token::Other) => None,
             (left, right) => Some(left == right),
         }
     }
 
-    pub fn calculate(&self, arithmetic: Arithmetic, left: Value, right: Value) -> Option<Value> {
+    pub(crate) fn calculate(
+        &self,
+        arithmetic: Arithmetic,
+        left: Value,
+        right: Value,
+    ) -> Option<Value> {
         let (left, right) = (self.number(left)?, self.number(right)?);
         let result = match arithmetic {
             Arithmetic::Sum => left + right,
@@ -241,7 +246,7 @@ impl Values<'_> {
     }
 
     /// Lua's operator `..`.
-    pub fn join(&mut self, parts: &[Value]) -> Option<Value> {
+    pub(crate) fn join(&mut self, parts: &[Value]) -> Option<Value> {
         let (mut joined, mut digits) = (Vec::new(), itoa::Buffer::new());
         for part in parts {
             let text = match self.token(*part) {
@@ -255,7 +260,7 @@ impl Values<'_> {
     }
 
     /// Calls a function that does not run a command.
-    pub fn call(&mut self, function: Global, arguments: &[Value]) -> Option<Value> {
+    pub(crate) fn call(&mut self, function: Global, arguments: &[Value]) -> Option<Value> {
         Some(Value::from(match (function, arguments) {
             (Global::ToString, [_]) => return self.join(arguments),
             (Global::ToNumber, [Value::Nil | Value::False]) => return Some(Value::Nil),
@@ -273,7 +278,7 @@ impl Values<'_> {
     }
 
     /// Passes the script's result to the service. Returns whether the service accepted all of it.
-    pub fn give(&self, value: Value, service: &mut impl Service, depth: u32) -> bool {
+    pub(crate) fn give(&self, value: Value, service: &mut impl Service, depth: u32) -> bool {
         let Value::List(span) = value else { return service.take(self.token(value)) };
         let list = &self.heap.lists[span.range()];
         depth < DEPTH_MAX

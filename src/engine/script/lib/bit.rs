@@ -54,7 +54,7 @@ type Binary = (&'static str, fn(u32, u32) -> u32);
 type Unary = (&'static str, fn(u32) -> u32);
 
 /// Sets the global `bit`.
-pub fn open(lua: &Lua) -> mlua::Result<()> {
+pub(crate) fn open(lua: &Lua) -> mlua::Result<()> {
     let library = lua.create_table()?;
     let folds: [Binary; 3] =
         [("band", |a, b| a & b), ("bor", |a, b| a | b), ("bxor", |a, b| a ^ b)];

@@ -5,7 +5,7 @@ use mlua::Lua;
 use super::convert;
 use crate::engine::script::host::Host;
 use crate::sys::lua::frame::{self, Builder, Exceeded, Frame, Raise};
-pub use crate::sys::lua::frame::{Table, Text, Value};
+pub(crate) use crate::sys::lua::frame::{Table, Text, Value};
 
 /// The work of a call, on top of what Lua counts for any C function.
 const CALL_WORK: usize = 8;
@@ -14,10 +14,10 @@ const CALL_WORK: usize = 8;
 const ERROR_WORK: usize = 100;
 
 /// The maximum number of results per call. Lua 5.1 allows 8000 arguments and results in total.
-pub const RESULTS_MAX: usize = 7900;
+pub(crate) const RESULTS_MAX: usize = 7900;
 
 /// Why a library function fails. The texts and positions are those of Lua's own libraries.
-pub enum Failure {
+pub(crate) enum Failure {
     /// A text that is prefixed with the caller's position.
     Message(Vec<u8>),
     /// The same, about an argument, counted from 1.
@@ -28,8 +28,8 @@ pub enum Failure {
     Limit,
 }
 
-pub type Error = Box<Failure>;
-pub type Result<T = ()> = std::result::Result<T, Error>;
+pub(crate) type Error = Box<Failure>;
+pub(crate) type Result<T = ()> = std::result::Result<T, Error>;
 
 impl From<Exceeded> for Error {
     #[cold]
@@ -62,17 +62,17 @@ impl Failure {
 }
 
 #[cold]
-pub fn fail(text: impl Into<Vec<u8>>) -> Error {
+pub(crate) fn fail(text: impl Into<Vec<u8>>) -> Error {
     Box::new(Failure::Message(text.into()))
 }
 
 #[cold]
-pub fn bad_argument(number: usize, text: impl Into<Vec<u8>>) -> Error {
+pub(crate) fn bad_argument(number: usize, text: impl Into<Vec<u8>>) -> Error {
     Box::new(Failure::Argument(number, text.into()))
 }
 
 /// Sets `library[name]` to a function that ignores trailing nils among its arguments.
-pub fn set<F>(lua: &Lua, library: &mlua::Table, name: &str, body: F) -> mlua::Result<()>
+pub(crate) fn set<F>(lua: &Lua, library: &mlua::Table, name: &str, body: F) -> mlua::Result<()>
 where
     F: Fn(&Call<'_>) -> Result + Send + Sync + 'static,
 {
@@ -80,7 +80,12 @@ where
 }
 
 /// Like [`set`], but all arguments count.
-pub fn set_variadic<F>(lua: &Lua, library: &mlua::Table, name: &str, body: F) -> mlua::Result<()>
+pub(crate) fn set_variadic<F>(
+    lua: &Lua,
+    library: &mlua::Table,
+    name: &str,
+    body: F,
+) -> mlua::Result<()>
 where
     F: Fn(&Call<'_>) -> Result + Send + Sync + 'static,
 {
@@ -101,7 +106,7 @@ fn function(
 }
 
 /// The running call of a library function.
-pub struct Call<'a> {
+pub(crate) struct Call<'a> {
     frame: &'a Frame<'a>,
     host: &'a Option<Host>,
     is_variadic: bool,
@@ -110,7 +115,7 @@ pub struct Call<'a> {
 impl<'a> Call<'a> {
     /// The number of arguments. Trailing nils count only in a variadic function.
     #[inline]
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         let mut count = self.frame.count();
         while !self.is_variadic && count > 0 && self.value(count).is_nil() {
             count -= 1;
@@ -120,13 +125,13 @@ impl<'a> Call<'a> {
 
     /// Argument `number`, counted from 1, or nil if it is missing.
     #[inline(always)]
-    pub fn value(&self, number: usize) -> Value<'a> {
+    pub(crate) fn value(&self, number: usize) -> Value<'a> {
         self.frame.argument(number)
     }
 
     /// An argument that is a number, or a string that converts to one.
     #[inline(always)]
-    pub fn number(&self, number: usize) -> Result<f64> {
+    pub(crate) fn number(&self, number: usize) -> Result<f64> {
         match self.value(number) {
             Value::Number(found) => Ok(found),
             other => self.coerce_to_number(number, other),
@@ -134,19 +139,19 @@ impl<'a> Call<'a> {
     }
 
     /// The integer part of a number.
-    pub fn integer(&self, number: usize) -> Result<i64> {
+    pub(crate) fn integer(&self, number: usize) -> Result<i64> {
         Ok(convert::to_integer(self.number(number)?))
     }
 
     /// Returns `default` if the argument is missing or nil.
     #[inline]
-    pub fn integer_or(&self, number: usize, default: i64) -> Result<i64> {
+    pub(crate) fn integer_or(&self, number: usize, default: i64) -> Result<i64> {
         if self.value(number).is_nil() { Ok(default) } else { self.integer(number) }
     }
 
     /// An argument that is a string, or a number converted to a string.
     #[inline(always)]
-    pub fn string(&self, number: usize) -> Result<Text<'a>> {
+    pub(crate) fn string(&self, number: usize) -> Result<Text<'a>> {
         match self.value(number) {
             Value::String(text) => Ok(text),
             other => self.coerce_to_string(number, other),
@@ -155,55 +160,55 @@ impl<'a> Call<'a> {
 
     /// Appends a result.
     #[inline(always)]
-    pub fn push(&self, value: Value<'a>) -> Result {
+    pub(crate) fn push(&self, value: Value<'a>) -> Result {
         Ok(self.frame.push(value)?)
     }
 
     /// Appends a string result.
     #[inline]
-    pub fn push_bytes(&self, bytes: &[u8]) -> Result {
+    pub(crate) fn push_bytes(&self, bytes: &[u8]) -> Result {
         self.push(Value::String(self.create_string(bytes)?))
     }
 
     /// Inserts a result before all others.
-    pub fn push_first(&self, number: f64) -> Result {
+    pub(crate) fn push_first(&self, number: f64) -> Result {
         Ok(self.frame.push_first(Value::Number(number))?)
     }
 
     #[inline]
-    pub fn create_string(&self, bytes: &[u8]) -> Result<Text<'a>> {
+    pub(crate) fn create_string(&self, bytes: &[u8]) -> Result<Text<'a>> {
         Ok(self.frame.create_string(bytes)?)
     }
 
     /// Converts a string as Lua's arithmetic does.
-    pub fn parse_number(&self, text: Text<'a>) -> Result<Option<f64>> {
+    pub(crate) fn parse_number(&self, text: Text<'a>) -> Result<Option<f64>> {
         // Lua counts the work, but the same long string may be passed thousands of times.
         self.spend(0)?;
         Ok(text.to_number())
     }
 
-    pub fn field(&self, table: Table<'a>, name: &str) -> Result<Value<'a>> {
+    pub(crate) fn field(&self, table: Table<'a>, name: &str) -> Result<Value<'a>> {
         Ok(table.get(Value::String(self.create_string(name.as_bytes())?)))
     }
 
-    pub fn registry(&self) -> Table<'a> {
+    pub(crate) fn registry(&self) -> Table<'a> {
         self.frame.registry()
     }
 
     #[inline]
-    pub fn builder(&self) -> Builder<'a> {
+    pub(crate) fn builder(&self) -> Builder<'a> {
         Builder::new(self.frame)
     }
 
     /// Charges units of work to Lua's meter, and fails once the budget is exhausted.
     #[inline]
-    pub fn spend(&self, units: usize) -> Result {
+    pub(crate) fn spend(&self, units: usize) -> Result {
         Ok(self.frame.spend(units)?)
     }
 
     /// The amount from which the limits on allocations outside Lua are derived.
     #[inline]
-    pub fn spare_memory(&self) -> usize {
+    pub(crate) fn spare_memory(&self) -> usize {
         self.host.as_ref().map_or(usize::MAX, Host::spare_memory)
     }
 

@@ -3,7 +3,7 @@
 use crate::engine::base::number::parse_integer;
 
 /// Truncates to an integer. Out-of-range numbers become `i64::MIN`, as on x86-64.
-pub fn to_integer(number: f64) -> i64 {
+pub(crate) fn to_integer(number: f64) -> i64 {
     let fits = (-9_223_372_036_854_775_808.0..9_223_372_036_854_775_808.0).contains(&number);
     if fits { number as i64 } else { i64::MIN }
 }
@@ -11,7 +11,7 @@ pub fn to_integer(number: f64) -> i64 {
 /// Appends `printf`'s `%.{precision}g`, and returns the units of work that this took.
 /// Precondition: the precision is not 0.
 #[inline]
-pub fn write_general(out: &mut Vec<u8>, number: f64, precision: usize) -> usize {
+pub(crate) fn write_general(out: &mut Vec<u8>, number: f64, precision: usize) -> usize {
     let integer = number as i64;
     // Comparing the bits excludes -0.
     if (integer as f64).to_bits() == number.to_bits() {

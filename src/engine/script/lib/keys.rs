@@ -6,7 +6,7 @@ use super::call::{Call, Result, Table, Text, Value};
 
 /// A key that all nodes order the same way: numbers first, then booleans, then strings.
 #[derive(Clone, Copy)]
-pub enum Key<'a> {
+pub(crate) enum Key<'a> {
     Number(f64),
     Boolean(bool),
     String(Text<'a>),
@@ -24,10 +24,10 @@ impl<'a> From<Key<'a>> for Value<'a> {
 }
 
 /// A key, with a summary that decides most comparisons.
-pub struct Ranked<'a> {
+pub(crate) struct Ranked<'a> {
     /// Two bits for the type, followed by the most significant bits of the key.
     rank: u64,
-    pub key: Key<'a>,
+    pub(crate) key: Key<'a>,
 }
 
 impl<'a> Ranked<'a> {
@@ -67,20 +67,20 @@ fn prefix(text: &[u8]) -> u64 {
 }
 
 /// The keys of a table.
-pub struct Keys<'a> {
-    pub ordered: Vec<Ranked<'a>>,
+pub(crate) struct Keys<'a> {
+    pub(crate) ordered: Vec<Ranked<'a>>,
     /// The approximate size of `ordered`.
-    pub bytes: usize,
+    pub(crate) bytes: usize,
     /// How many other keys there are: tables, functions, threads and userdata.
-    pub others: usize,
+    pub(crate) others: usize,
     /// The alphabetically first type name among those keys.
-    pub other_type: Option<&'static str>,
+    pub(crate) other_type: Option<&'static str>,
     /// Whether the keys are exactly 1 to n.
-    pub is_sequence: bool,
+    pub(crate) is_sequence: bool,
 }
 
 /// All keys of `table`.
-pub fn keys<'a>(call: &Call<'a>, table: Table<'a>) -> Result<Keys<'a>> {
+pub(crate) fn keys<'a>(call: &Call<'a>, table: Table<'a>) -> Result<Keys<'a>> {
     let mut ordered = Vec::with_capacity(16);
     let (mut bytes, mut others, mut other_type) = (0, 0, None::<&str>);
     for (key, _) in table.pairs() {

@@ -8,40 +8,40 @@ use crate::base::limits::SCRIPT_TEXT_BYTES_MAX;
 const VALUE_WORK: usize = 4;
 
 /// The work of setting up a codec, or of one table.
-pub const SETUP_WORK: usize = 12;
+pub(crate) const SETUP_WORK: usize = 12;
 
 /// Counts the work of one call.
-pub struct Meter<'a> {
+pub(crate) struct Meter<'a> {
     call: &'a Call<'a>,
     text_bytes_max: usize,
 }
 
 impl<'a> Meter<'a> {
-    pub fn new(call: &'a Call<'a>) -> Self {
+    pub(crate) fn new(call: &'a Call<'a>) -> Self {
         Self { call, text_bytes_max: text_bytes_max(call) }
     }
 
-    pub fn is_too_long(&self, bytes: usize) -> bool {
+    pub(crate) fn is_too_long(&self, bytes: usize) -> bool {
         bytes > self.text_bytes_max
     }
 
     /// Whether a serializer holds too many bytes of keys, as when a table that contains itself is
     /// copied at each level. Keys beyond this size would not fit in the result anyway.
-    pub fn holds_too_much(&self, key_bytes: usize) -> bool {
+    pub(crate) fn holds_too_much(&self, key_bytes: usize) -> bool {
         key_bytes > 2 * self.text_bytes_max
     }
 
     /// Counts one value of this many bytes.
     #[inline(always)]
-    pub fn value(&self, bytes: usize) -> Result {
+    pub(crate) fn value(&self, bytes: usize) -> Result {
         self.call.spend(VALUE_WORK + bytes / 4)
     }
 }
 
 /// The error for results that exceed [`text_bytes_max`].
-pub const TOO_LONG: &str = "Cannot serialise, the result is too long";
+pub(crate) const TOO_LONG: &str = "Cannot serialise, the result is too long";
 
 /// The length of the longest string that a library may produce.
-pub fn text_bytes_max(call: &Call<'_>) -> usize {
+pub(crate) fn text_bytes_max(call: &Call<'_>) -> usize {
     SCRIPT_TEXT_BYTES_MAX.min(call.spare_memory() / 2)
 }

@@ -360,7 +360,7 @@ fn unpack(call: &Call<'_>, limit: i64, offset: i64) -> Result {
 }
 
 /// Sets the global `cmsgpack`.
-pub fn open(lua: &Lua) -> mlua::Result<()> {
+pub(crate) fn open(lua: &Lua) -> mlua::Result<()> {
     let library = lua.create_table()?;
     library.raw_set("_NAME", "cmsgpack")?;
     library.raw_set("_VERSION", "lua-cmsgpack 0.4.0")?;

@@ -359,7 +359,7 @@ fn size(call: &Call<'_>) -> Result {
 }
 
 /// Sets the global `struct`.
-pub fn open(lua: &Lua) -> mlua::Result<()> {
+pub(crate) fn open(lua: &Lua) -> mlua::Result<()> {
     let library = lua.create_table()?;
     set_variadic(lua, &library, "pack", pack)?;
     set(lua, &library, "unpack", unpack)?;

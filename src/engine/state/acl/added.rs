@@ -13,15 +13,15 @@ const COUNT_MAX: usize = 256;
 const BYTES_MAX: usize = 1024;
 
 pub(crate) struct AddedPassword {
-    pub user: Vec<u8>,
-    pub password: Vec<u8>,
+    pub(crate) user: Vec<u8>,
+    pub(crate) password: Vec<u8>,
 }
 
 #[derive(Default)]
 pub(crate) struct AddedPasswords(RefCell<VecDeque<AddedPassword>>);
 
 impl AddedPasswords {
-    pub fn note(&mut self, user: &[u8], rules: &[impl AsRef<[u8]>]) {
+    pub(crate) fn note(&mut self, user: &[u8], rules: &[impl AsRef<[u8]>]) {
         let passwords = rules.iter().filter_map(|rule| rule.as_ref().strip_prefix(b">"));
         let all = self.0.get_mut();
         for password in passwords.filter(|it| user.len() + it.len() <= BYTES_MAX) {
@@ -33,7 +33,7 @@ impl AddedPasswords {
     }
 
     /// Oldest first.
-    pub fn take(&self) -> VecDeque<AddedPassword> {
+    pub(crate) fn take(&self) -> VecDeque<AddedPassword> {
         self.0.take()
     }
 }

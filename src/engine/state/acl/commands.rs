@@ -38,13 +38,13 @@ fn bits_of(spec: &CommandSpec) -> u32 {
 }
 
 /// Looks up a category's index by name, ignoring case.
-pub fn category(name: &[u8]) -> Option<usize> {
+pub(crate) fn category(name: &[u8]) -> Option<usize> {
     category_names().position(|category| category.as_bytes().eq_ignore_ascii_case(name))
 }
 
 /// The full names of the commands and subcommands that have this category directly, not by
 /// inheritance.
-pub fn names_of_category(category: usize) -> Vec<String> {
+pub(crate) fn names_of_category(category: usize) -> Vec<String> {
     let mut names = Vec::new();
     for command in table::all() {
         let is_of = |spec: &CommandSpec| bits_of(spec) >> category & 1 == 1;
@@ -59,14 +59,14 @@ pub fn names_of_category(category: usize) -> Vec<String> {
 
 /// The target of an ACL rule: a command with or without its subcommands, or a single subcommand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Named {
+pub(crate) enum Named {
     /// A command including any subcommands.
     Command(CommandId),
     Subcommand(CommandId, usize),
 }
 
 /// Finds the command or subcommand that a rule names, such as `get` or `config|get`, ignoring case.
-pub fn find(name: &[u8]) -> Option<Named> {
+pub(crate) fn find(name: &[u8]) -> Option<Named> {
     let mut parts = name.splitn(2, |byte| *byte == b'|');
     let id = lookup(parts.next()?)?;
     let Some(subcommand) = parts.next() else { return Some(Named::Command(id)) };
@@ -89,28 +89,28 @@ fn unit_of(id: CommandId, argv: &[&[u8]]) -> usize {
 }
 
 /// The name of the command that `argv` calls, such as `config|get`.
-pub fn full_name(id: CommandId, argv: &[&[u8]]) -> &'static str {
+pub(crate) fn full_name(id: CommandId, argv: &[&[u8]]) -> &'static str {
     let units: &'static Units = &UNITS;
     &units.units[unit_of(id, argv)].name
 }
 
 /// A set of commands and subcommands.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CommandSet {
+pub(crate) struct CommandSet {
     bits: Box<[u64]>,
 }
 
 impl CommandSet {
-    pub fn none() -> Self {
+    pub(crate) fn none() -> Self {
         Self { bits: vec![0; UNITS.units.len().div_ceil(64)].into() }
     }
 
     /// Adds or removes all commands.
-    pub fn set_all(&mut self, contained: bool) {
+    pub(crate) fn set_all(&mut self, contained: bool) {
         (0..UNITS.units.len()).for_each(|unit| self.set_unit(unit, contained));
     }
 
-    pub fn set(&mut self, named: Named, contained: bool) {
+    pub(crate) fn set(&mut self, named: Named, contained: bool) {
         match named {
             Named::Command(id) => {
                 let start = UNITS.starts[usize::from(id.0)];
@@ -125,7 +125,7 @@ impl CommandSet {
     }
 
     /// Adds or removes all commands in a category, including their subcommands.
-    pub fn set_category(&mut self, category: usize, contained: bool) {
+    pub(crate) fn set_category(&mut self, category: usize, contained: bool) {
         for (number, unit) in UNITS.units.iter().enumerate() {
             if unit.categories >> category & 1 == 1 {
                 self.set_unit(number, contained);
@@ -140,7 +140,7 @@ impl CommandSet {
     }
 
     /// Whether the set contains the command that `argv` calls.
-    pub fn has(&self, id: CommandId, argv: &[&[u8]]) -> bool {
+    pub(crate) fn has(&self, id: CommandId, argv: &[&[u8]]) -> bool {
         self.has_unit(unit_of(id, argv))
     }
 
@@ -148,13 +148,13 @@ impl CommandSet {
         self.bits[unit / 64] >> (unit % 64) & 1 == 1
     }
 
-    pub fn is_all(&self) -> bool {
+    pub(crate) fn is_all(&self) -> bool {
         (0..UNITS.units.len()).all(|unit| self.has_unit(unit))
     }
 }
 
 /// The ids of the commands in a category.
-pub fn ids_of_category(category: usize) -> impl Iterator<Item = CommandId> {
+pub(crate) fn ids_of_category(category: usize) -> impl Iterator<Item = CommandId> {
     let all = (0..command_count() as u16).map(CommandId);
     all.filter(move |id| {
         UNITS.units[UNITS.starts[usize::from(id.0)]].categories >> category & 1 == 1

@@ -10,14 +10,14 @@ use crate::engine::keyspace::database_among;
 
 /// The databases that a selector allows.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Databases {
+pub(crate) enum Databases {
     All,
     Only(BTreeSet<u8>),
 }
 
 impl Databases {
     /// Parses a database rule, which replaces any earlier one. Returns `None` for other rules.
-    pub fn parse(rule: &[u8]) -> Option<Result<Self, RuleError>> {
+    pub(crate) fn parse(rule: &[u8]) -> Option<Result<Self, RuleError>> {
         if rule.eq_ignore_ascii_case(b"alldbs") {
             return Some(Ok(Self::All));
         }
@@ -34,7 +34,7 @@ impl Databases {
     }
 
     /// The `databases` field of ACL GETUSER.
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         match self {
             Self::All => "alldbs".to_owned(),
             Self::Only(numbers) if numbers.is_empty() => String::new(),
@@ -45,7 +45,7 @@ impl Databases {
     }
 
     /// The rule in ACL LIST. The default has none, because Redis would not understand it.
-    pub fn rule(&self) -> Option<String> {
+    pub(crate) fn rule(&self) -> Option<String> {
         match self {
             Self::All => None,
             Self::Only(numbers) if numbers.is_empty() => Some("resetdbs".to_owned()),
@@ -58,7 +58,7 @@ impl Databases {
     ///
     /// Unlike Valkey 9.1, this also checks the source of MOVE and COPY, and finds the DB option of
     /// COPY in any position.
-    pub fn check<'a>(
+    pub(crate) fn check<'a>(
         &self,
         site: CallSite,
         id: CommandId,

@@ -47,26 +47,26 @@ use crate::engine::keyspace::DATABASES_DEFAULT;
 use crate::level::Level;
 
 pub(crate) use added::AddedPasswords;
-pub use commands::{category, full_name, names_of_category};
+pub(crate) use commands::{category, full_name, names_of_category};
 pub(crate) use foreign::{is_foreign_category, is_foreign_rule};
-pub use selector::Selector;
+pub(crate) use selector::Selector;
 pub(crate) use user::{PasswordHash, hash_of};
-pub use user::{User, is_name};
+pub(crate) use user::{User, is_name};
 
 use table::Table;
 
 /// The user of clients that have not authenticated.
-pub const DEFAULT_USER: &[u8] = b"default";
+pub(crate) const DEFAULT_USER: &[u8] = b"default";
 
 /// Where a command is called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CallSite {
+pub(crate) struct CallSite {
     /// The selected database.
-    pub database: u8,
+    pub(crate) database: u8,
     /// The number of databases in the cluster.
-    pub databases: usize,
+    pub(crate) databases: usize,
     /// The cluster's level if all nodes run the check and must agree, and otherwise the highest.
-    pub level: Level,
+    pub(crate) level: Level,
 }
 
 impl Default for CallSite {
@@ -77,7 +77,7 @@ impl Default for CallSite {
 
 /// Why a command was denied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Denial<'a> {
+pub(crate) enum Denial<'a> {
     Command(&'static str),
     Key(&'a [u8]),
     Channel(&'a [u8]),
@@ -96,7 +96,7 @@ impl Denial<'_> {
     }
 
     /// The message that ACL DRYRUN returns.
-    pub fn full_text(&self, user: &[u8]) -> String {
+    pub(crate) fn full_text(&self, user: &[u8]) -> String {
         let (user, text) = (String::from_utf8_lossy(user), String::from_utf8_lossy);
         match self {
             Self::Command(name) => {
@@ -116,7 +116,7 @@ impl Denial<'_> {
     }
 
     /// The error message for the client, without the NOPERM prefix.
-    pub fn text(&self, user: &[u8]) -> String {
+    pub(crate) fn text(&self, user: &[u8]) -> String {
         match self {
             Self::Command(_) => self.full_text(user),
             Self::Key(_) => "No permissions to access a key".to_owned(),
@@ -128,16 +128,16 @@ impl Denial<'_> {
 
 /// A denial as ACL LOG shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Denied {
-    pub reason: &'static str,
+pub(crate) struct Denied {
+    pub(crate) reason: &'static str,
     /// Where the command was called: `toplevel`, `multi` or `lua`.
-    pub context: &'static str,
-    pub object: Vec<u8>,
-    pub user: Vec<u8>,
+    pub(crate) context: &'static str,
+    pub(crate) object: Vec<u8>,
+    pub(crate) user: Vec<u8>,
 }
 
 impl Denied {
-    pub fn new(denial: &Denial<'_>, context: &'static str, user: &[u8]) -> Self {
+    pub(crate) fn new(denial: &Denial<'_>, context: &'static str, user: &[u8]) -> Self {
         let (reason, object) = match denial {
             Denial::Command(name) => ("command", name.as_bytes()),
             Denial::Key(key) => ("key", *key),
@@ -197,7 +197,7 @@ pub enum AclError {
 
 /// All users, and the cluster-wide ACL settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Acl {
+pub(crate) struct Acl {
     users: Table,
     next_number: u64,
     /// `acl-pubsub-default`: whether new users may use all channels.
@@ -224,27 +224,27 @@ impl Default for Acl {
 
 /// The users and settings in a node's configuration or in a snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Seed {
-    pub requirepass: Vec<u8>,
-    pub all_channels: bool,
+pub(crate) struct Seed {
+    pub(crate) requirepass: Vec<u8>,
+    pub(crate) all_channels: bool,
     /// Name and rules of each user.
-    pub users: Vec<(Vec<u8>, Vec<Vec<u8>>)>,
+    pub(crate) users: Vec<(Vec<u8>, Vec<Vec<u8>>)>,
 }
 
 impl Seed {
     /// Whether everything has its default value.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
     /// Whether clients must log in: the default user has a password or is disabled.
-    pub fn requires_password(&self) -> bool {
+    pub(crate) fn requires_password(&self) -> bool {
         !Acl::seed(self).is_ok_and(|users| users.default_user().admits_anyone())
     }
 }
 
 impl Acl {
-    pub fn get(&self, name: &[u8]) -> Option<&Arc<User>> {
+    pub(crate) fn get(&self, name: &[u8]) -> Option<&Arc<User>> {
         self.users.get(name)
     }
 
@@ -252,7 +252,7 @@ impl Acl {
     /// at the time it sent the script, followed by any commands hidden from the script, separated
     /// by spaces (names cannot contain spaces). A user that has since been deleted has no
     /// permissions.
-    pub fn user_of_script(&self, args: &[u8]) -> Arc<User> {
+    pub(crate) fn user_of_script(&self, args: &[u8]) -> Arc<User> {
         let mut args = args.split(|byte| *byte == b' ');
         let name = args.next().unwrap_or_default();
         let mut user =
@@ -261,17 +261,17 @@ impl Acl {
         user
     }
 
-    pub fn default_user(&self) -> &Arc<User> {
+    pub(crate) fn default_user(&self) -> &Arc<User> {
         self.get(DEFAULT_USER).expect("invariant: the default user cannot be removed")
     }
 
     /// All users, sorted by name.
-    pub fn users(&self) -> impl Iterator<Item = &Arc<User>> {
+    pub(crate) fn users(&self) -> impl Iterator<Item = &Arc<User>> {
         self.users.iter()
     }
 
     /// The bytes that count towards [`USERS_BYTES_MAX`](crate::base::limits::USERS_BYTES_MAX).
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.users.bytes() + self.requirepass.len()
     }
 
@@ -279,24 +279,24 @@ impl Acl {
         self.users.footprint() + self.requirepass.len()
     }
 
-    pub fn is_seeded(&self) -> bool {
+    pub(crate) fn is_seeded(&self) -> bool {
         self.is_seeded
     }
 
-    pub fn all_channels(&self) -> bool {
+    pub(crate) fn all_channels(&self) -> bool {
         self.all_channels
     }
 
-    pub fn requirepass(&self) -> &[u8] {
+    pub(crate) fn requirepass(&self) -> &[u8] {
         &self.requirepass
     }
 
-    pub fn next_number(&self) -> u64 {
+    pub(crate) fn next_number(&self) -> u64 {
         self.next_number
     }
 
     /// Creates or modifies a user. On error, none of the rules are applied.
-    pub fn set_user(&mut self, name: &[u8], rules: &[&[u8]]) -> Result<(), AclError> {
+    pub(crate) fn set_user(&mut self, name: &[u8], rules: &[&[u8]]) -> Result<(), AclError> {
         if !is_name(name) {
             return Err(AclError::Name);
         }
@@ -320,7 +320,7 @@ impl Acl {
 
     /// Removes users and returns how many existed. If the default user is among them, none are
     /// removed.
-    pub fn remove_users(&mut self, names: &[&[u8]]) -> Result<usize, AclError> {
+    pub(crate) fn remove_users(&mut self, names: &[&[u8]]) -> Result<usize, AclError> {
         if names.contains(&DEFAULT_USER) {
             return Err(AclError::DefaultStays);
         }
@@ -330,21 +330,24 @@ impl Acl {
     }
 
     /// Sets the default user's password. An empty password disables authentication.
-    pub fn set_requirepass(&mut self, password: &[u8]) {
+    pub(crate) fn set_requirepass(&mut self, password: &[u8]) {
         let rule = if password.is_empty() { b"nopass".to_vec() } else { [b">", password].concat() };
         self.set_user(DEFAULT_USER, &[b"resetpass", &rule])
             .expect("invariant: these rules are sound");
         self.requirepass = password.to_vec();
     }
 
-    pub fn set_all_channels(&mut self, all_channels: bool) {
+    pub(crate) fn set_all_channels(&mut self, all_channels: bool) {
         self.all_channels = all_channels;
         self.is_seeded = true;
     }
 
     /// Replaces all users with those from a configuration, like ACL LOAD. The default user is reset
     /// if the configuration omits it. On error, nothing changes.
-    pub fn replace_users(&mut self, lines: &[(Vec<u8>, Vec<Vec<u8>>)]) -> Result<(), AclError> {
+    pub(crate) fn replace_users(
+        &mut self,
+        lines: &[(Vec<u8>, Vec<Vec<u8>>)],
+    ) -> Result<(), AclError> {
         self.replace_users_up_to(lines, usize::MAX)
     }
 
@@ -379,7 +382,7 @@ impl Acl {
     }
 
     /// Builds the users of a new cluster from its first leader's configuration.
-    pub fn seed(seed: &Seed) -> Result<Self, AclError> {
+    pub(crate) fn seed(seed: &Seed) -> Result<Self, AclError> {
         let mut acl = Self { all_channels: seed.all_channels, ..Self::default() };
         acl.replace_users(&seed.users)?;
         // As in Redis, explicit rules for the default user override `requirepass`.
@@ -392,7 +395,7 @@ impl Acl {
     }
 
     /// Formats these users as the lines of an ACL file.
-    pub fn lines(users: &[(Vec<u8>, Vec<Vec<u8>>)]) -> Vec<Vec<u8>> {
+    pub(crate) fn lines(users: &[(Vec<u8>, Vec<Vec<u8>>)]) -> Vec<Vec<u8>> {
         let line = |(name, rules): &(Vec<u8>, Vec<Vec<u8>>)| {
             let args = [b"user".to_vec(), name.clone()];
             args.iter().chain(rules).cloned().collect::<Vec<_>>().join(&b' ')
@@ -401,12 +404,12 @@ impl Acl {
     }
 
     /// The users and settings for a snapshot, which also needs [`Acl::numbers`].
-    pub fn to_seed(&self) -> Seed {
+    pub(crate) fn to_seed(&self) -> Seed {
         self.seed_with(User::rules)
     }
 
     /// Like [`Acl::to_seed`], in the form that digests use.
-    pub fn to_digested(&self) -> Seed {
+    pub(crate) fn to_digested(&self) -> Seed {
         self.seed_with(User::digested_rules)
     }
 
@@ -420,13 +423,13 @@ impl Acl {
     }
 
     /// The user numbers, sorted by user name.
-    pub fn numbers(&self) -> Vec<u64> {
+    pub(crate) fn numbers(&self) -> Vec<u64> {
         self.users().map(|user| user.number).collect()
     }
 
     /// The inverse of [`Acl::to_seed`] and [`Acl::numbers`]. Returns `None` if the parts are
     /// inconsistent.
-    pub fn restore(
+    pub(crate) fn restore(
         seed: &Seed,
         numbers: &[u64],
         next_number: u64,
@@ -457,7 +460,8 @@ impl Acl {
     }
 
     /// Whether a user may run `argv`, which calls command `id`, in database 0.
-    pub fn check<'a>(
+    #[cfg(test)]
+    pub(crate) fn check<'a>(
         &self,
         user: &[u8],
         id: CommandId,
@@ -469,10 +473,10 @@ impl Acl {
 
 /// The name and rules from an ACL file line, `user <name> <rule> ...`. `None` for a blank line or a
 /// comment.
-pub type UserLine = Option<(Vec<u8>, Vec<Vec<u8>>)>;
+pub(crate) type UserLine = Option<(Vec<u8>, Vec<Vec<u8>>)>;
 
 /// Parses one line of an ACL file.
-pub fn parse_line(line: &[u8]) -> Result<UserLine, AclError> {
+pub(crate) fn parse_line(line: &[u8]) -> Result<UserLine, AclError> {
     let mut args = line.split(u8::is_ascii_whitespace).filter(|arg| !arg.is_empty());
     match args.next() {
         None => return Ok(None),
@@ -499,7 +503,7 @@ pub(crate) fn is_revocation(rule: &[u8]) -> bool {
 }
 
 /// Extracts the command rules from a user's rules, including those inside selectors.
-pub fn command_rules(rules: &[&[u8]]) -> Vec<Vec<u8>> {
+pub(crate) fn command_rules(rules: &[&[u8]]) -> Vec<Vec<u8>> {
     let mut found = flattened(rules);
     found.retain(|rule| matches!(rule[..], [b'+' | b'-', ..]));
     found

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use crate::engine::base::heap::allocated;
 
 #[derive(Clone, Debug)]
-pub struct OrderedMap<T> {
+pub(crate) struct OrderedMap<T> {
     /// Maps each key to its insertion rank and its value.
     entries: BTreeMap<Vec<u8>, (u64, T)>,
     next_place: u64,
@@ -21,26 +21,26 @@ impl<T> Default for OrderedMap<T> {
 }
 
 impl<T> OrderedMap<T> {
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         *self = Self::default();
     }
 
     /// The heap bytes: the first B-tree node, and each entry in a half-full node.
-    pub fn footprint(&self) -> usize {
+    pub(crate) fn footprint(&self) -> usize {
         let entries: usize = self.entries.keys().map(|key| 80 + allocated(key.len())).sum();
         if entries == 0 { 0 } else { 432 + entries }
     }
 
-    pub fn contains(&self, key: &[u8]) -> bool {
+    pub(crate) fn contains(&self, key: &[u8]) -> bool {
         self.entries.contains_key(key)
     }
 
-    pub fn get(&self, key: &[u8]) -> Option<&T> {
+    pub(crate) fn get(&self, key: &[u8]) -> Option<&T> {
         self.entries.get(key).map(|(_, value)| value)
     }
 
     /// Returns the value for `key`, first appending it with the value `fresh` if it is missing.
-    pub fn get_or_add(&mut self, key: &[u8], fresh: T) -> &mut T {
+    pub(crate) fn get_or_add(&mut self, key: &[u8], fresh: T) -> &mut T {
         if !self.contains(key) {
             self.entries.insert(key.to_vec(), (self.next_place, fresh));
             self.next_place += 1;
@@ -50,12 +50,12 @@ impl<T> OrderedMap<T> {
     }
 
     /// Removes a key and returns whether it was present.
-    pub fn remove(&mut self, key: &[u8]) -> bool {
+    pub(crate) fn remove(&mut self, key: &[u8]) -> bool {
         self.entries.remove(key).is_some()
     }
 
     /// Removes all keys with the prefix `start`.
-    pub fn remove_beginning_with(&mut self, start: &[u8]) {
+    pub(crate) fn remove_beginning_with(&mut self, start: &[u8]) {
         while let Some((key, _)) = self.entries.range(start.to_vec()..).next()
             && key.starts_with(start)
         {
@@ -65,12 +65,12 @@ impl<T> OrderedMap<T> {
     }
 
     /// All entries, in no particular order.
-    pub fn iter(&self) -> impl Iterator<Item = (&[u8], &T)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&[u8], &T)> {
         self.entries.iter().map(|(key, (_, value))| (key.as_slice(), value))
     }
 
     /// All entries, in insertion order.
-    pub fn in_order(&self) -> impl Iterator<Item = (&[u8], &T)> {
+    pub(crate) fn in_order(&self) -> impl Iterator<Item = (&[u8], &T)> {
         let mut entries: Vec<_> = self.entries.iter().collect();
         entries.sort_by_key(|(_, (place, _))| *place);
         entries.into_iter().map(|(key, (_, value))| (key.as_slice(), value))

@@ -18,7 +18,7 @@ struct Uses {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Selector {
+pub(crate) struct Selector {
     /// Whether the rules start from `+@all` rather than `-@all`.
     from_all: bool,
     /// The active command rules in lower case (`get`, `config|get`, `@read`, `select|0`), and
@@ -38,7 +38,7 @@ pub struct Selector {
 impl Selector {
     /// A selector that allows no commands or keys, all databases, and all channels if
     /// `all_channels` is set.
-    pub fn new(all_channels: bool) -> Self {
+    pub(crate) fn new(all_channels: bool) -> Self {
         Self {
             from_all: false,
             rules: OrderedMap::default(),
@@ -52,7 +52,7 @@ impl Selector {
         }
     }
 
-    pub fn unrestricted() -> Self {
+    pub(crate) fn unrestricted() -> Self {
         let mut selector = Self::new(true);
         selector.all_keys = true;
         selector.start_from(true);
@@ -72,16 +72,16 @@ impl Selector {
         352 + maps + arguments + databases
     }
 
-    pub fn is_unrestricted(&self) -> bool {
+    pub(crate) fn is_unrestricted(&self) -> bool {
         self.all_keys && self.all_channels && self.allows_all_databases() && self.allowed.is_all()
     }
 
-    pub fn allows_all_databases(&self) -> bool {
+    pub(crate) fn allows_all_databases(&self) -> bool {
         self.databases == Databases::All
     }
 
     /// Applies one rule. After an error, the selector's state is unspecified.
-    pub fn apply(&mut self, rule: &[u8]) -> Result<(), RuleError> {
+    pub(crate) fn apply(&mut self, rule: &[u8]) -> Result<(), RuleError> {
         let is = |arg: &str| rule.eq_ignore_ascii_case(arg.as_bytes());
         match rule {
             _ if is("allkeys") || rule == b"~*" => self.allow_all_keys(),
@@ -219,13 +219,17 @@ impl Selector {
     }
 
     /// Like [`Selector::check_at`], in database 0.
-    pub fn check<'a>(&self, id: CommandId, argv: &[&'a [u8]]) -> Result<(), (usize, Denial<'a>)> {
+    pub(crate) fn check<'a>(
+        &self,
+        id: CommandId,
+        argv: &[&'a [u8]],
+    ) -> Result<(), (usize, Denial<'a>)> {
         self.check_at(CallSite::default(), id, argv)
     }
 
     /// Checks whether `argv`, which calls command `id`, is allowed. The error gives the denied
     /// argument and its position.
-    pub fn check_at<'a>(
+    pub(crate) fn check_at<'a>(
         &self,
         site: CallSite,
         id: CommandId,
@@ -289,7 +293,7 @@ impl Selector {
     }
 
     /// A pattern subscription must match an allowed pattern literally.
-    pub fn allows_channel(&self, channel: &[u8], is_pattern: bool) -> bool {
+    pub(crate) fn allows_channel(&self, channel: &[u8], is_pattern: bool) -> bool {
         self.all_channels
             || match is_pattern {
                 true => self.channels.contains(channel),
@@ -297,12 +301,12 @@ impl Selector {
             }
     }
 
-    pub fn allows_reading_all_keys(&self) -> bool {
+    pub(crate) fn allows_reading_all_keys(&self) -> bool {
         self.all_keys || self.keys.get(b"*").is_some_and(|uses| uses.read)
     }
 
     /// The command rules, as shown by ACL GETUSER.
-    pub fn commands_text(&self) -> Vec<u8> {
+    pub(crate) fn commands_text(&self) -> Vec<u8> {
         self.command_rules().collect::<Vec<_>>().join(&b' ')
     }
 
@@ -311,7 +315,7 @@ impl Selector {
         rules.map(|(what, allows)| [if *allows { b"+" } else { b"-" }, what].concat())
     }
 
-    pub fn keys_text(&self) -> Vec<u8> {
+    pub(crate) fn keys_text(&self) -> Vec<u8> {
         if self.all_keys {
             return b"~*".to_vec();
         }
@@ -326,7 +330,7 @@ impl Selector {
         args.collect::<Vec<_>>().join(&b' ')
     }
 
-    pub fn channels_text(&self) -> Vec<u8> {
+    pub(crate) fn channels_text(&self) -> Vec<u8> {
         if self.all_channels {
             return b"&*".to_vec();
         }
@@ -334,13 +338,13 @@ impl Selector {
         args.collect::<Vec<_>>().join(&b' ')
     }
 
-    pub fn databases_text(&self) -> Vec<u8> {
+    pub(crate) fn databases_text(&self) -> Vec<u8> {
         self.databases.text().into_bytes()
     }
 
     /// The rules that turn a new selector into this one. Only a first-argument rule can contain a
     /// space.
-    pub fn rules(&self) -> Vec<Vec<u8>> {
+    pub(crate) fn rules(&self) -> Vec<Vec<u8>> {
         let mut parts = vec![self.keys_text()];
         if !self.all_channels {
             parts.push(b"resetchannels".to_vec());
@@ -383,6 +387,6 @@ fn parse_permissions(rest: &[u8]) -> Option<(bool, bool, &[u8])> {
 
 /// Whether `arg` contains a byte that separates rules or terminates a C string. Rules must not
 /// contain these.
-pub fn has_space(arg: &[u8]) -> bool {
+pub(crate) fn has_space(arg: &[u8]) -> bool {
     arg.iter().any(|byte| byte.is_ascii_whitespace() || matches!(byte, 0 | 0x0b))
 }

@@ -13,7 +13,7 @@ const BLOCK_LEN_MAX: usize = 256;
 
 /// Invariant: no block is empty, and names ascend within and across blocks.
 #[derive(Clone, Debug, Default)]
-pub struct Table {
+pub(crate) struct Table {
     blocks: Vec<Arc<Vec<Arc<User>>>>,
     /// The sum of [`User::bytes`].
     bytes: usize,
@@ -22,15 +22,15 @@ pub struct Table {
 }
 
 impl Table {
-    pub fn iter(&self) -> impl Iterator<Item = &Arc<User>> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<User>> {
         self.blocks.iter().flat_map(|block| block.iter())
     }
 
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    pub fn footprint(&self) -> usize {
+    pub(crate) fn footprint(&self) -> usize {
         self.footprint
     }
 
@@ -49,13 +49,13 @@ impl Table {
         (at, place)
     }
 
-    pub fn get(&self, name: &[u8]) -> Option<&Arc<User>> {
+    pub(crate) fn get(&self, name: &[u8]) -> Option<&Arc<User>> {
         let (at, Ok(place)) = self.find(name) else { return None };
         Some(&self.blocks[at][place])
     }
 
     /// Adds or replaces a user. Returns whether the name is new.
-    pub fn insert(&mut self, user: Arc<User>) -> bool {
+    pub(crate) fn insert(&mut self, user: Arc<User>) -> bool {
         let (at, place) = self.find(&user.name);
         if self.blocks.is_empty() {
             self.blocks.push(Arc::default());
@@ -79,7 +79,7 @@ impl Table {
     }
 
     /// Removes a user and returns whether it existed.
-    pub fn remove(&mut self, name: &[u8]) -> bool {
+    pub(crate) fn remove(&mut self, name: &[u8]) -> bool {
         let (at, Ok(place)) = self.find(name) else { return false };
         let block = Arc::make_mut(&mut self.blocks[at]);
         let old = block.remove(place);

@@ -18,10 +18,10 @@ const HASH_DIGITS: usize = 64;
 const RULE_BYTES: usize = 24;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct User {
-    pub name: Vec<u8>,
+pub(crate) struct User {
+    pub(crate) name: Vec<u8>,
     /// Distinguishes this user from a deleted one with the same name.
-    pub number: u64,
+    pub(crate) number: u64,
     is_on: bool,
     /// Any password is accepted.
     needs_no_password: bool,
@@ -39,7 +39,7 @@ impl User {
     }
 
     /// A user with no permissions, except for all channels if `all_channels` is set.
-    pub fn new(name: &[u8], number: u64, all_channels: bool) -> Self {
+    pub(crate) fn new(name: &[u8], number: u64, all_channels: bool) -> Self {
         Self {
             name: name.to_vec(),
             number,
@@ -53,7 +53,7 @@ impl User {
     }
 
     /// The initial `default` user, which has all permissions.
-    pub fn default_user() -> Self {
+    pub(crate) fn default_user() -> Self {
         Self {
             is_on: true,
             needs_no_password: true,
@@ -63,7 +63,7 @@ impl User {
     }
 
     /// Applies one rule. After an error, the user's state is unspecified.
-    pub fn apply(&mut self, rule: &[u8], all_channels: bool) -> Result<(), RuleError> {
+    pub(crate) fn apply(&mut self, rule: &[u8], all_channels: bool) -> Result<(), RuleError> {
         let is = |arg: &str| rule.eq_ignore_ascii_case(arg.as_bytes());
         match rule {
             [] => {}
@@ -118,7 +118,7 @@ impl User {
     }
 
     /// Whether a client may authenticate as this user with this password.
-    pub fn admits(&self, password: &[u8]) -> bool {
+    pub(crate) fn admits(&self, password: &[u8]) -> bool {
         // Comparing hashes means that timing reveals nothing about the password.
         self.admits_hash(&hash_of(password))
     }
@@ -132,16 +132,16 @@ impl User {
     }
 
     /// For the default user: whether clients can skip authentication.
-    pub fn admits_anyone(&self) -> bool {
+    pub(crate) fn admits_anyone(&self) -> bool {
         self.is_on && self.needs_no_password
     }
 
-    pub fn needs_no_password(&self) -> bool {
+    pub(crate) fn needs_no_password(&self) -> bool {
         self.needs_no_password
     }
 
     /// Whether the user has all permissions, so that checks can be skipped.
-    pub fn is_unrestricted(&self) -> bool {
+    pub(crate) fn is_unrestricted(&self) -> bool {
         self.selectors().any(Selector::is_unrestricted)
     }
 
@@ -150,18 +150,18 @@ impl User {
     }
 
     /// Whether any selector is limited to some databases.
-    pub fn has_database_rules(&self) -> bool {
+    pub(crate) fn has_database_rules(&self) -> bool {
         !self.selectors().all(Selector::allows_all_databases)
     }
 
     /// Like [`User::check_at`], in database 0.
-    pub fn check<'a>(&self, id: CommandId, argv: &[&'a [u8]]) -> Result<(), Denial<'a>> {
+    pub(crate) fn check<'a>(&self, id: CommandId, argv: &[&'a [u8]]) -> Result<(), Denial<'a>> {
         self.check_at(CallSite::default(), id, argv)
     }
 
     /// Checks whether `argv`, which calls command `id`, is allowed. A single selector must allow
     /// all of it. If none does, the error comes from the selector that got furthest.
-    pub fn check_at<'a>(
+    pub(crate) fn check_at<'a>(
         &self,
         site: CallSite,
         id: CommandId,
@@ -182,7 +182,7 @@ impl User {
 
     /// SORT with BY or GET reads keys that are not named in its arguments, so it requires read
     /// access to all keys.
-    pub fn check_sort(
+    pub(crate) fn check_sort(
         &self,
         site: CallSite,
         id: CommandId,
@@ -230,11 +230,11 @@ impl User {
             && unlimited().any(|it| allows(it, b"select"))
     }
 
-    pub fn allows_channel(&self, channel: &[u8], is_pattern: bool) -> bool {
+    pub(crate) fn allows_channel(&self, channel: &[u8], is_pattern: bool) -> bool {
         self.selectors().any(|selector| selector.allows_channel(channel, is_pattern))
     }
 
-    pub fn flags(&self) -> Vec<&'static str> {
+    pub(crate) fn flags(&self) -> Vec<&'static str> {
         let mut flags = vec![if self.is_on { "on" } else { "off" }];
         if self.needs_no_password {
             flags.push("nopass");
@@ -244,20 +244,20 @@ impl User {
     }
 
     /// The hashes of all passwords, as hexadecimal digits.
-    pub fn passwords(&self) -> Vec<&[u8]> {
+    pub(crate) fn passwords(&self) -> Vec<&[u8]> {
         self.passwords.in_order().map(|(hash, ())| hash).collect()
     }
 
-    pub fn root(&self) -> &Selector {
+    pub(crate) fn root(&self) -> &Selector {
         &self.root
     }
 
-    pub fn further_selectors(&self) -> &[Selector] {
+    pub(crate) fn further_selectors(&self) -> &[Selector] {
         &self.selectors
     }
 
     /// The rules that turn a new user into this one, as ACL LIST shows them after the name.
-    pub fn rules(&self) -> Vec<Vec<u8>> {
+    pub(crate) fn rules(&self) -> Vec<Vec<u8>> {
         let mut rules: Vec<Vec<u8>> =
             self.flags().iter().map(|flag| flag.as_bytes().to_vec()).collect();
         rules.extend(self.passwords().into_iter().map(|hash| [b"#", hash].concat()));
@@ -269,7 +269,7 @@ impl User {
 
     /// The rules in the form that digests use. All releases must compute the same digest, so a rule
     /// with spaces is split at them, unless it is a selector.
-    pub fn digested_rules(&self) -> Vec<Vec<u8>> {
+    pub(crate) fn digested_rules(&self) -> Vec<Vec<u8>> {
         let args = |rule: &Vec<u8>| -> Vec<Vec<u8>> {
             let is_selector = rule.starts_with(b"(");
             rule.split(|byte| *byte == b' ' && !is_selector).map(<[u8]>::to_vec).collect()
@@ -278,7 +278,7 @@ impl User {
     }
 
     /// The size counted against the limit for all users. It depends only on the name and rules.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         let rules = self.rules();
         self.name.len() + rules.iter().map(|rule| RULE_BYTES + rule.len()).sum::<usize>()
     }
@@ -290,7 +290,7 @@ impl User {
     }
 
     /// The user's line in ACL LIST.
-    pub fn line(&self) -> Vec<u8> {
+    pub(crate) fn line(&self) -> Vec<u8> {
         let mut line = [b"user ", self.name.as_slice()].concat();
         for rule in self.rules() {
             line.push(b' ');
@@ -301,7 +301,7 @@ impl User {
 }
 
 /// Whether this is a valid user name. ACL LIST delimits names with spaces.
-pub fn is_name(name: &[u8]) -> bool {
+pub(crate) fn is_name(name: &[u8]) -> bool {
     !has_space(name)
 }
 

@@ -17,8 +17,8 @@ pub(crate) mod top;
 
 use std::collections::BTreeMap;
 
-pub use self::report::Report;
-pub use self::session::Session;
+pub(crate) use self::report::Report;
+pub(crate) use self::session::Session;
 use self::top::TopKeys;
 use crate::base::random::Random;
 use crate::engine::base::slot::key_slot;
@@ -48,7 +48,7 @@ struct Totals {
 
 /// The node-local side of a session.
 #[derive(Clone, Debug, Default)]
-pub struct Tracker {
+pub(crate) struct Tracker {
     /// The session that the counts belong to. It changes without a command if a snapshot is loaded.
     session: u64,
     /// The session's DURATION is over. Reads notice that, although they do not advance the clock.
@@ -147,7 +147,7 @@ impl Tracker {
     }
 
     /// This node's report as of entry `index`, if one has been requested since the last call.
-    pub fn take_report(&mut self, session: &Session, index: u64) -> Option<Report> {
+    pub(crate) fn take_report(&mut self, session: &Session, index: u64) -> Option<Report> {
         self.follow(session);
         std::mem::take(&mut self.is_report_due).then(|| Report {
             session: session.id,
@@ -159,18 +159,18 @@ impl Tracker {
     }
 
     /// The index of this node's COLLECT, if one has been applied since the last call.
-    pub fn take_collected(&mut self) -> Option<u64> {
+    pub(crate) fn take_collected(&mut self) -> Option<u64> {
         self.collected_at.take()
     }
 
     /// How many of `members` have not reported since entry `index`.
-    pub fn missing(&self, members: &[MemberId], index: u64) -> usize {
+    pub(crate) fn missing(&self, members: &[MemberId], index: u64) -> usize {
         let has_reported = |member| self.reports.get(member).is_some_and(|it| it.index >= index);
         members.iter().filter(|member| !has_reported(*member)).count()
     }
 
     /// The sum of the latest reports of all members.
-    pub fn sum(&self) -> Report {
+    pub(crate) fn sum(&self) -> Report {
         Report::sum(self.reports.values())
     }
 }

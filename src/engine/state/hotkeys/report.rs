@@ -12,18 +12,18 @@ use crate::numbers::Millis;
 const HEAD_LEN: usize = 11;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Report {
+pub(crate) struct Report {
     pub(super) session: u64,
     /// The last entry that the node had applied.
     pub(super) index: u64,
     pub(super) totals: Totals,
     /// The user and system CPU time of the process during the session.
-    pub process_ms: [u64; 2],
+    pub(crate) process_ms: [u64; 2],
     pub(super) keys: PerMetric<Ranking>,
 }
 
 impl Report {
-    pub fn to_arguments(&self) -> Vec<Vec<u8>> {
+    pub(crate) fn to_arguments(&self) -> Vec<Vec<u8>> {
         let Totals { all, selected, sampled } = self.totals;
         let head = [[self.session, self.index], all, selected, sampled, self.process_ms];
         let text = |number: u64| number.to_string().into_bytes();
@@ -32,7 +32,7 @@ impl Report {
         head.chain(keys).collect()
     }
 
-    pub fn from_arguments(arguments: &[&[u8]]) -> Option<Self> {
+    pub(crate) fn from_arguments(arguments: &[&[u8]]) -> Option<Self> {
         let number = |text: &[u8]| std::str::from_utf8(text).ok()?.parse::<u64>().ok();
         let (head, pairs) = arguments.split_at_checked(HEAD_LEN)?;
         let head: Vec<u64> = head.iter().map(|it| number(it)).collect::<Option<_>>()?;
@@ -71,7 +71,13 @@ impl Report {
     }
 
     /// Writes the reply to HOTKEYS GET. `missing` is the number of nodes that did not report.
-    pub fn write(&self, session: &Session, now_ms: Millis, missing: usize, reply: &mut Reply) {
+    pub(crate) fn write(
+        &self,
+        session: &Session,
+        now_ms: Millis,
+        missing: usize,
+        reply: &mut Reply,
+    ) {
         let integer = |reply: &mut Reply, it: u64| reply.integer(it.try_into().unwrap_or(i64::MAX));
         let fields = self.fields(session, now_ms, missing);
         let metrics = [("by-cpu-time-us", 1000), ("by-net-bytes", 1)];

@@ -13,24 +13,24 @@ type Result<T> = std::result::Result<T, CommandError>;
 const COUNT_DEFAULT: usize = 10;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Session {
+pub(crate) struct Session {
     /// The index of the entry that started it.
-    pub id: u64,
-    pub start_ms: Millis,
+    pub(crate) id: u64,
+    pub(crate) start_ms: Millis,
     /// When it was stopped, or else when its DURATION is over.
-    pub end_ms: Millis,
-    pub metrics: PerMetric<bool>,
+    pub(crate) end_ms: Millis,
+    pub(crate) metrics: PerMetric<bool>,
     /// The number of keys that GET shows.
-    pub count: usize,
+    pub(crate) count: usize,
     /// One in this many commands is sampled. Positive.
-    pub sample_ratio: u64,
+    pub(crate) sample_ratio: u64,
     /// Empty selects all.
-    pub slots: BTreeSet<u16>,
+    pub(crate) slots: BTreeSet<u16>,
 }
 
 impl Session {
     /// Parses the arguments of START. The errors are those of Redis.
-    pub fn parse(arguments: &[&[u8]], id: u64, start_ms: Millis) -> Result<Self> {
+    pub(crate) fn parse(arguments: &[&[u8]], id: u64, start_ms: Millis) -> Result<Self> {
         let (metrics, mut rest) = match arguments {
             [name, count, rest @ ..] if name.eq_ignore_ascii_case(b"METRICS") => {
                 parse_metrics(count, rest)?
@@ -85,7 +85,7 @@ impl Session {
     }
 
     #[inline]
-    pub fn is_active(&self, now_ms: Millis) -> bool {
+    pub(crate) fn is_active(&self, now_ms: Millis) -> bool {
         now_ms < self.end_ms
     }
 

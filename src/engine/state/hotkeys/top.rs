@@ -7,13 +7,13 @@
 use std::collections::BTreeMap;
 
 /// The number of keys that survive when the table has filled up with twice as many.
-pub const KEPT: usize = 1024;
+pub(crate) const KEPT: usize = 1024;
 
 /// Keys with their weights, heaviest first.
-pub type Ranking = Vec<(Vec<u8>, u64)>;
+pub(crate) type Ranking = Vec<(Vec<u8>, u64)>;
 
 #[derive(Clone, Debug, Default)]
-pub struct TopKeys {
+pub(crate) struct TopKeys {
     counts: BTreeMap<Vec<u8>, Count>,
     /// No key outside the table has more weight than this.
     floor: u64,
@@ -34,7 +34,7 @@ impl Count {
 }
 
 impl TopKeys {
-    pub fn add(&mut self, key: &[u8], weight: u64) {
+    pub(crate) fn add(&mut self, key: &[u8], weight: u64) {
         if let Some(count) = self.counts.get_mut(key) {
             count.seen = count.seen.saturating_add(weight);
             return;
@@ -47,13 +47,13 @@ impl TopKeys {
         self.counts.insert(key.to_vec(), Count { seen: weight, missed: self.floor });
     }
 
-    pub fn heaviest(&self, count: usize) -> Ranking {
+    pub(crate) fn heaviest(&self, count: usize) -> Ranking {
         rank(self.counts.iter().map(|(key, count)| (&key[..], count.seen)), count)
     }
 }
 
 /// The `count` heaviest keys. Keys of equal weight keep their order.
-pub fn rank<'a>(keys: impl Iterator<Item = (&'a [u8], u64)>, count: usize) -> Ranking {
+pub(crate) fn rank<'a>(keys: impl Iterator<Item = (&'a [u8], u64)>, count: usize) -> Ranking {
     let mut keys: Vec<_> = keys.collect();
     keys.sort_by_key(|(_, weight)| std::cmp::Reverse(*weight));
     keys.into_iter().take(count).map(|(key, weight)| (key.to_vec(), weight)).collect()

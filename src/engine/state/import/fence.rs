@@ -13,9 +13,9 @@ pub(crate) struct Fence(Vec<FencedNode>);
 
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct FencedNode {
-    pub address: String,
+    pub(crate) address: String,
     /// Its earlier `min-replicas-to-write` and `min-replicas-max-lag`.
-    pub settings: [u64; 2],
+    pub(crate) settings: [u64; 2],
 }
 
 impl FencedNode {
@@ -27,11 +27,11 @@ impl FencedNode {
 }
 
 impl Fence {
-    pub fn nodes(&self) -> &[FencedNode] {
+    pub(crate) fn nodes(&self) -> &[FencedNode] {
         &self.0
     }
 
-    pub fn is_valid(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         self.0.len() <= NODES_MAX && self.0.iter().all(FencedNode::is_valid)
     }
 

@@ -56,33 +56,33 @@ impl Hash for Import {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Position {
     /// The number of the next unit.
-    pub units: u64,
-    pub reached: Reached,
+    pub(crate) units: u64,
+    pub(crate) reached: Reached,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Source {
-    pub host: Vec<u8>,
+    pub(crate) host: Vec<u8>,
     pub port: u16,
     /// Empty for the default user.
     pub user: Vec<u8>,
     /// Empty if there is no password.
-    pub password: Vec<u8>,
+    pub(crate) password: Vec<u8>,
 }
 
 /// The position reached in the source's replication stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Reached {
-    pub phase: Phase,
+    pub(crate) phase: Phase,
     /// The source's replication id, and the offset applied so far.
-    pub replid: Vec<u8>,
-    pub offset: u64,
+    pub(crate) replid: Vec<u8>,
+    pub(crate) offset: u64,
     /// The database currently selected in the replication stream.
     pub database: u8,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub enum Phase {
+pub(crate) enum Phase {
     /// Nothing has been received from the source.
     #[default]
     Empty,
@@ -100,19 +100,19 @@ pub struct Progress {
     /// The number of commands in those units, and how many of them failed.
     pub commands: u64,
     pub errors: u64,
-    pub last_error: Vec<u8>,
+    pub(crate) last_error: Vec<u8>,
     /// Why the import has failed, or empty if it has not.
-    pub failure: Vec<u8>,
+    pub(crate) failure: Vec<u8>,
     /// Whether the link to the source is up, and when that last changed.
-    pub is_linked: bool,
-    pub link_changed_ms: Millis,
+    pub(crate) is_linked: bool,
+    pub(crate) link_changed_ms: Millis,
 }
 
 impl Phase {
     const ALL: [Self; 3] = [Self::Empty, Self::Loading, Self::Following];
 
     /// The phase's name in commands and snapshots.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Empty => "empty",
             Self::Loading => "loading",
@@ -120,14 +120,14 @@ impl Phase {
         }
     }
 
-    pub fn find(name: &[u8]) -> Option<Self> {
+    pub(crate) fn find(name: &[u8]) -> Option<Self> {
         Self::ALL.into_iter().find(|phase| phase.name().as_bytes() == name)
     }
 }
 
 impl Import {
     /// Whether the cluster replicates from another server.
-    pub fn is_active(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         self.source.is_some()
     }
 
@@ -143,11 +143,11 @@ impl Import {
         self.session
     }
 
-    pub fn reached(&self) -> &Reached {
+    pub(crate) fn reached(&self) -> &Reached {
         &self.reached
     }
 
-    pub fn progress(&self) -> &Progress {
+    pub(crate) fn progress(&self) -> &Progress {
         &self.progress
     }
 
@@ -269,7 +269,7 @@ impl Import {
 
     /// Why the import must stop, if a replicated command failed here. The source only sends
     /// commands that it has run, so a failure means that the data has diverged.
-    pub fn divergence(&self) -> Option<String> {
+    pub(crate) fn divergence(&self) -> Option<String> {
         let error = || String::from_utf8_lossy(&self.progress.last_error);
         (self.progress.errors > 0).then(|| format!("a write of the source fails here: {}", error()))
     }
@@ -320,20 +320,20 @@ impl Import {
 
 /// The header that precedes a unit's commands.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unit {
-    pub session: u64,
+pub(crate) struct Unit {
+    pub(crate) session: u64,
     /// The number of preceding units.
-    pub number: u64,
+    pub(crate) number: u64,
     /// The position after this unit has been applied.
-    pub reached: Reached,
+    pub(crate) reached: Reached,
 }
 
 /// The first argument of a unit header.
-pub const UNIT: &[u8] = b"UNIT";
+pub(crate) const UNIT: &[u8] = b"UNIT";
 
 impl Unit {
     /// The arguments of the command that starts the unit.
-    pub fn words(&self) -> [Vec<u8>; 7] {
+    pub(crate) fn words(&self) -> [Vec<u8>; 7] {
         let number = |number: u64| number.to_string().into_bytes();
         [
             UNIT.to_vec(),

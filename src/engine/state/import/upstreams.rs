@@ -11,23 +11,23 @@ use crate::shard::SlotSet;
 /// The slots that a shard imports from one primary.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Origin {
-    pub slots: SlotSet,
+    pub(crate) slots: SlotSet,
     /// The addresses of that primary and its replicas at the start. Any of them may take over.
-    pub nodes: Vec<String>,
+    pub(crate) nodes: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Upstream {
-    pub origin: Origin,
+    pub(crate) origin: Origin,
     /// The session that may propose units, or 0 for none.
-    pub session: u64,
-    pub units: u64,
-    pub reached: Reached,
-    pub is_linked: bool,
+    pub(crate) session: u64,
+    pub(crate) units: u64,
+    pub(crate) reached: Reached,
+    pub(crate) is_linked: bool,
 }
 
 impl Origin {
-    pub fn is_valid(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         self.slots.is_valid()
             && !self.slots.is_empty()
             && self.nodes.len() <= SHARD_NODES_MAX
@@ -35,7 +35,7 @@ impl Origin {
     }
 
     /// Whether each of `slots`, and no other, has exactly one of these origins.
-    pub fn partition(origins: &[Self], slots: &SlotSet) -> bool {
+    pub(crate) fn partition(origins: &[Self], slots: &SlotSet) -> bool {
         origins.len() <= SHARDS_MAX
             && origins.iter().all(Self::is_valid)
             && origins.iter().map(|it| it.slots.len()).sum::<usize>() == slots.len()
@@ -52,7 +52,7 @@ impl Upstream {
     }
 
     /// The state in one word, for INFO.
-    pub fn state(&self) -> &'static str {
+    pub(crate) fn state(&self) -> &'static str {
         if self.is_linked { self.reached.phase.name() } else { "connecting" }
     }
 

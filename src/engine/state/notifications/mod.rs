@@ -12,18 +12,11 @@
 //! (<https://redis.io/docs/latest/develop/pubsub/subkeyspace-notifications/>).
 
 use super::pubsub::Subscribers;
-pub use crate::engine::base::event::{Event, EventClasses, Subkeys, UnknownClass};
-use crate::engine::command::table::named;
+pub(crate) use crate::engine::base::event::{Event, EventClasses, Subkeys};
 use crate::engine::keyspace::Keyspace;
 
-/// Whether this write command raises key-miss events.
-#[doc(hidden)]
-pub fn tells_misses(command: &str) -> bool {
-    named(command).is_some_and(|spec| spec.tells_misses)
-}
-
 /// Publishes the events that the keyspace has collected.
-pub fn publish_events(keyspace: &mut Keyspace, subscribers: &mut Subscribers) {
+pub(crate) fn publish_events(keyspace: &mut Keyspace, subscribers: &mut Subscribers) {
     publish(keyspace.take_events(), keyspace.event_classes(), subscribers);
 }
 

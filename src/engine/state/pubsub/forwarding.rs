@@ -11,7 +11,7 @@ use crate::base::limits::SHARD_BACKLOG_BYTES_MAX;
 const SHARDED: u32 = 1 << 31;
 
 #[derive(Debug, Default)]
-pub struct Forwarding {
+pub(crate) struct Forwarding {
     /// Whether SPUBLISH and keyspace notifications are forwarded too, as with `plain-clients`.
     pub(crate) covers_all: bool,
     /// The messages that the current entry has published.
@@ -26,22 +26,22 @@ pub struct Forwarding {
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Positions {
     /// The last entry of this shard that had messages.
-    pub published: u64,
+    pub(crate) published: u64,
     /// For each other shard: its cluster, and the last of its entries whose messages have arrived.
-    pub received: BTreeMap<String, (u128, u64)>,
+    pub(crate) received: BTreeMap<String, (u128, u64)>,
 }
 
 /// Channels and payloads, each after its length in four bytes.
 #[derive(Debug, Default)]
-pub struct Outgoing {
-    pub bytes: Vec<u8>,
-    pub count: u64,
+pub(crate) struct Outgoing {
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) count: u64,
     /// The messages that did not fit into [`SHARD_BACKLOG_BYTES_MAX`].
-    pub dropped: u64,
+    pub(crate) dropped: u64,
 }
 
 impl Forwarding {
-    pub fn push(&mut self, channel: &[u8], payload: &[u8]) {
+    pub(crate) fn push(&mut self, channel: &[u8], payload: &[u8]) {
         self.push_message(false, channel, payload);
     }
 
@@ -77,11 +77,11 @@ impl Forwarding {
     }
 
     #[inline]
-    pub fn has_outgoing(&self) -> bool {
+    pub(crate) fn has_outgoing(&self) -> bool {
         self.outgoing.count | self.outgoing.dropped != 0
     }
 
-    pub fn take_outgoing(&mut self) -> Outgoing {
+    pub(crate) fn take_outgoing(&mut self) -> Outgoing {
         std::mem::take(&mut self.outgoing)
     }
 
@@ -104,7 +104,7 @@ impl Forwarding {
 
     /// Notes that the messages of another shard's entry have arrived. Returns false for a repeat.
     /// Precondition: the shard is in the view, which bounds the number of names.
-    pub fn admit(&mut self, shard: &str, cluster: u128, index: u64) -> bool {
+    pub(crate) fn admit(&mut self, shard: &str, cluster: u128, index: u64) -> bool {
         let Some(last) = self.positions.received.get_mut(shard) else {
             return self.positions.received.insert(shard.to_owned(), (cluster, index)).is_none();
         };
@@ -114,11 +114,6 @@ impl Forwarding {
         }
         is_new
     }
-}
-
-/// The channels and payloads in [`Outgoing::bytes`], up to the first malformed one.
-pub fn messages(bytes: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
-    marked_messages(bytes).map(|(_, channel, payload)| (channel, payload))
 }
 
 /// Like [`messages`], each preceded by whether it is from SPUBLISH.

@@ -19,8 +19,8 @@
 //! also collected for [`forwarding`] to the other shards. With `plain-clients`, so are those of
 //! SPUBLISH and keyspace notifications.
 
-pub mod directory;
-pub mod forwarding;
+pub(crate) mod directory;
+pub(crate) mod forwarding;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -40,7 +40,7 @@ const COMPARED_DELIVERIES: usize = 64;
 
 /// The kind of a subscription. Log entries and snapshots identify it by its position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Topic {
+pub(crate) enum Topic {
     Channel,
     /// A glob pattern over channel names.
     Pattern,
@@ -49,29 +49,29 @@ pub enum Topic {
 }
 
 impl Topic {
-    pub const ALL: [Self; 3] = [Self::Channel, Self::Pattern, Self::Shard];
+    pub(crate) const ALL: [Self; 3] = [Self::Channel, Self::Pattern, Self::Shard];
 }
 
 /// A client, as its own node addresses it.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Subscriber {
-    pub stream: Stream,
+pub(crate) struct Subscriber {
+    pub(crate) stream: Stream,
     /// A connection id that is meaningful only to the net role identified by `stream`.
-    pub connection: u64,
+    pub(crate) connection: u64,
 }
 
 /// A client subscribing or unsubscribing.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Change {
-    pub subscriber: Subscriber,
-    pub topic: Topic,
-    pub name: Vec<u8>,
-    pub subscribes: bool,
+pub(crate) struct Change {
+    pub(crate) subscriber: Subscriber,
+    pub(crate) topic: Topic,
+    pub(crate) name: Vec<u8>,
+    pub(crate) subscribes: bool,
 }
 
 /// A PUBSUB query.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Question {
+pub(crate) enum Question {
     /// The channels that have subscribers and match the pattern.
     Channels { topic: Topic, pattern: Option<Vec<u8>> },
     /// The number of subscribers of each channel.
@@ -82,7 +82,7 @@ pub enum Question {
 
 impl Question {
     /// Parses a subcommand of PUBSUB, whose `name` is in lower case.
-    pub fn parse(name: &str, arguments: &[&[u8]]) -> Option<Self> {
+    pub(crate) fn parse(name: &str, arguments: &[&[u8]]) -> Option<Self> {
         let mut owned = arguments.iter().map(|argument| argument.to_vec());
         let topic = if name.starts_with("shard") { Topic::Shard } else { Topic::Channel };
         match name {
@@ -100,7 +100,7 @@ type Names = BTreeMap<Vec<u8>, BTreeSet<Subscriber>>;
 
 /// All subscriptions of this node's clients.
 #[derive(Debug, Default)]
-pub struct Subscribers {
+pub(crate) struct Subscribers {
     channels: Names,
     patterns: Names,
     shards: Names,
@@ -110,25 +110,25 @@ pub struct Subscribers {
     /// The bound on each buffer, if it is not [`PUBLISHED_BYTES_MAX`].
     pub(crate) bytes_max: Option<usize>,
     /// PUBLISH counts the subscribers of all nodes also outside scripts.
-    pub counts_cluster: bool,
-    pub forwarding: Forwarding,
+    pub(crate) counts_cluster: bool,
+    pub(crate) forwarding: Forwarding,
 }
 
 /// Messages for the clients of one net role, in log order.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Published {
+pub(crate) struct Published {
     /// The pattern, channel and payload of each delivery, concatenated.
     bytes: Vec<u8>,
     deliveries: Vec<Delivery>,
     /// The receivers of each delivery, concatenated.
     receivers: Vec<u64>,
     /// The buffer overflowed and all its messages were dropped.
-    pub is_lost: bool,
+    pub(crate) is_lost: bool,
 }
 
 /// A rollback point: the lengths of `bytes`, `deliveries` and `receivers` for each net role. Empty
 /// if all are 0. Then the same for the messages to other shards.
-pub struct PublishedMark(Vec<[usize; 3]>, (usize, u64, u64));
+pub(crate) struct PublishedMark(Vec<[usize; 3]>, (usize, u64, u64));
 
 /// Positions in the buffers of a [`Published`]. Deliveries may share a payload or their receivers.
 #[derive(Debug, PartialEq, Eq)]
@@ -142,18 +142,18 @@ struct Delivery {
 
 /// A message and the clients that receive it through the same subscription.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Message<'a> {
-    pub topic: Topic,
+pub(crate) struct Message<'a> {
+    pub(crate) topic: Topic,
     /// Empty unless the topic is a pattern.
-    pub pattern: &'a [u8],
-    pub channel: &'a [u8],
-    pub payload: &'a [u8],
+    pub(crate) pattern: &'a [u8],
+    pub(crate) channel: &'a [u8],
+    pub(crate) payload: &'a [u8],
     /// The [`Subscriber::connection`] of each receiver.
-    pub receivers: &'a [u64],
+    pub(crate) receivers: &'a [u64],
 }
 
 impl Subscribers {
-    pub fn apply(&mut self, change: Change) {
+    pub(crate) fn apply(&mut self, change: Change) {
         let Change { subscriber, topic, name, subscribes } = change;
         let names = match topic {
             Topic::Channel => &mut self.channels,
@@ -182,7 +182,7 @@ impl Subscribers {
     /// Queues a message for its subscribers and returns the number of receivers. A client with two
     /// matching subscriptions counts twice.
     #[inline]
-    pub fn publish(&mut self, is_sharded: bool, channel: &[u8], payload: &[u8]) -> usize {
+    pub(crate) fn publish(&mut self, is_sharded: bool, channel: &[u8], payload: &[u8]) -> usize {
         if self.is_empty() { 0 } else { self.publish_to_some(is_sharded, channel, payload) }
     }
 
@@ -237,17 +237,17 @@ impl Subscribers {
 
     /// Whether any messages are queued.
     #[inline]
-    pub fn has_published(&self) -> bool {
+    pub(crate) fn has_published(&self) -> bool {
         self.has_published
     }
 
     /// The size of the largest per-role message buffer.
-    pub fn published_bytes_max(&self) -> usize {
+    pub(crate) fn published_bytes_max(&self) -> usize {
         self.published.iter().map(Published::bytes).max().unwrap_or(0)
     }
 
     /// Takes the messages queued for a net role, if any.
-    pub fn take_published(&mut self, stream: Stream) -> Option<Published> {
+    pub(crate) fn take_published(&mut self, stream: Stream) -> Option<Published> {
         let published = std::mem::take(self.published.get_mut(usize::from(stream))?);
         self.has_published = self.published.iter().any(|it| !it.is_empty());
         (!published.is_empty()).then_some(published)
@@ -255,27 +255,27 @@ impl Subscribers {
 
     /// Marks all buffers as lost. Called when this node has missed messages, so that its
     /// subscribers are disconnected.
-    pub fn lose_all(&mut self) {
+    pub(crate) fn lose_all(&mut self) {
         for published in &mut self.published {
             *published = Published::lost();
             self.has_published = true;
         }
     }
 
-    pub fn channel_count(&self) -> usize {
+    pub(crate) fn channel_count(&self) -> usize {
         self.channels.len()
     }
 
-    pub fn pattern_count(&self) -> usize {
+    pub(crate) fn pattern_count(&self) -> usize {
         self.patterns.len()
     }
 
-    pub fn shard_count(&self) -> usize {
+    pub(crate) fn shard_count(&self) -> usize {
         self.shards.len()
     }
 
     /// Answers PUBSUB for this node.
-    pub fn answer(&self, question: &Question, reply: &mut Reply) {
+    pub(crate) fn answer(&self, question: &Question, reply: &mut Reply) {
         let names = |topic: Topic| match topic {
             Topic::Shard => &self.shards,
             Topic::Channel | Topic::Pattern => &self.channels,
@@ -330,7 +330,7 @@ impl Gathering<'_> {
 
 impl Published {
     /// A marker for messages dropped on overflow.
-    pub fn lost() -> Self {
+    pub(crate) fn lost() -> Self {
         Self { is_lost: true, ..Self::default() }
     }
 
@@ -339,7 +339,7 @@ impl Published {
     }
 
     /// Size in bytes, as counted against queue limits.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         let deliveries = self.deliveries.len() * size_of::<Delivery>();
         self.bytes.len() + deliveries + self.receivers.len() * size_of::<u64>()
     }
@@ -381,7 +381,8 @@ impl Published {
         same.receivers.clone()
     }
 
-    pub fn messages(&self) -> impl Iterator<Item = Message<'_>> {
+    #[cfg(test)]
+    pub(crate) fn messages(&self) -> impl Iterator<Item = Message<'_>> {
         self.messages_from(0)
     }
 
@@ -402,14 +403,14 @@ fn part<'a, T>(all: &'a [T], range: &Range<u32>) -> &'a [T] {
 
 impl Message<'_> {
     /// The channel or pattern that the receivers subscribed to.
-    pub fn name(&self) -> &[u8] {
+    pub(crate) fn name(&self) -> &[u8] {
         match self.topic {
             Topic::Pattern => self.pattern,
             Topic::Channel | Topic::Shard => self.channel,
         }
     }
 
-    pub fn write(&self, reply: &mut Reply) {
+    pub(crate) fn write(&self, reply: &mut Reply) {
         self.write_head(reply);
         reply.bulk(self.payload);
     }

@@ -53,7 +53,7 @@ impl Request {
 
 impl Quarantine {
     #[inline]
-    pub fn is_active(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         self.pauses_writes | !self.requests.is_empty()
     }
 

@@ -21,7 +21,7 @@ impl Sha {
     }
 
     /// The length of a SHA1 in hexadecimal digits.
-    pub const DIGITS: usize = 40;
+    pub(crate) const DIGITS: usize = 40;
 
     /// Parses 40 hexadecimal digits of either case.
     pub fn parse(text: &[u8]) -> Option<Self> {
@@ -45,7 +45,7 @@ impl fmt::Display for Sha {
 
 /// The command that added a script to the cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum ScriptOrigin {
+pub(crate) enum ScriptOrigin {
     /// EVAL: the script can be evicted.
     Eval,
     /// SCRIPT LOAD: the script stays until SCRIPT FLUSH.
@@ -53,18 +53,18 @@ pub enum ScriptOrigin {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Script {
-    pub source: Arc<[u8]>,
-    pub flags: ScriptFlags,
-    pub origin: ScriptOrigin,
+pub(crate) struct Script {
+    pub(crate) source: Arc<[u8]>,
+    pub(crate) flags: ScriptFlags,
+    pub(crate) origin: ScriptOrigin,
     /// The value of [`Scripts::uses`] when the script was last run or loaded.
-    pub used: u64,
+    pub(crate) used: u64,
 }
 
 /// The script cache. It holds at most [`SCRIPT_CACHE_BYTES_MAX`] bytes, and at most
 /// [`SCRIPTS_OF_EVAL_MAX`] scripts added by EVAL, which are evicted in LRU order.
 #[derive(Clone, Debug, Default)]
-pub struct Scripts {
+pub(crate) struct Scripts {
     by_sha: BTreeMap<Sha, Script>,
     uses: u64,
     of_eval: usize,
@@ -74,7 +74,7 @@ pub struct Scripts {
     /// Each EVAL script, with a time at or before its last use. Items are corrected only when they
     /// come first, so that running a script does not have to.
     eviction_order: BTreeSet<(u64, Sha)>,
-    pub libraries: Libraries,
+    pub(crate) libraries: Libraries,
 }
 
 /// Leaves out the fields that older releases do not have.
@@ -93,12 +93,12 @@ fn bytes_of(source: &[u8]) -> usize {
 }
 
 impl Scripts {
-    pub fn get(&self, sha: &Sha) -> Option<&Script> {
+    pub(crate) fn get(&self, sha: &Sha) -> Option<&Script> {
         self.by_sha.get(sha)
     }
 
     /// Looks up a script, and marks it as used if `notes` is set.
-    pub fn touch(&mut self, sha: &Sha, notes: bool) -> Option<&Script> {
+    pub(crate) fn touch(&mut self, sha: &Sha, notes: bool) -> Option<&Script> {
         let script = self.by_sha.get_mut(sha)?;
         if notes {
             self.uses += 1;
@@ -108,7 +108,7 @@ impl Scripts {
     }
 
     /// Pins a cached script until SCRIPT FLUSH. Returns false if it is not cached.
-    pub fn keep(&mut self, sha: &Sha) -> bool {
+    pub(crate) fn keep(&mut self, sha: &Sha) -> bool {
         let Some(script) = self.by_sha.get_mut(sha) else { return false };
         if script.origin == ScriptOrigin::Eval {
             script.origin = ScriptOrigin::Load;
@@ -120,7 +120,7 @@ impl Scripts {
 
     /// Adds a script that is not cached yet. Returns false if it would not fit even after evicting
     /// all EVAL scripts.
-    pub fn insert(
+    pub(crate) fn insert(
         &mut self,
         sha: Sha,
         source: &[u8],
@@ -141,7 +141,7 @@ impl Scripts {
     }
 
     /// Restores a script unchanged. Returns false if it is already cached.
-    pub fn restore(&mut self, sha: Sha, script: Script) -> bool {
+    pub(crate) fn restore(&mut self, sha: Sha, script: Script) -> bool {
         self.put(sha, script)
     }
 
@@ -182,35 +182,36 @@ impl Scripts {
         false
     }
 
-    pub fn flush(&mut self) {
+    pub(crate) fn flush(&mut self) {
         let uses = self.uses;
         let libraries = std::mem::take(&mut self.libraries);
         *self = Self { uses, libraries, ..Self::default() };
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (&Sha, &Script)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&Sha, &Script)> {
         self.by_sha.iter()
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.by_sha.len()
     }
 
-    pub fn is_empty(&self) -> bool {
+    #[cfg(test)]
+    pub(crate) fn is_empty(&self) -> bool {
         self.by_sha.is_empty()
     }
 
     /// The accounted size of all scripts.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// The total number of script uses, which serves as the LRU clock.
-    pub fn uses(&self) -> u64 {
+    pub(crate) fn uses(&self) -> u64 {
         self.uses
     }
 
-    pub fn set_uses(&mut self, uses: u64) {
+    pub(crate) fn set_uses(&mut self, uses: u64) {
         self.uses = uses;
     }
 }

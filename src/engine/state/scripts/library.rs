@@ -12,26 +12,30 @@ use crate::engine::keyspace::digest_of;
 
 /// A function registered by a library.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct LibraryFunction {
-    pub name: String,
-    pub flags: ScriptFlags,
-    pub description: Option<Vec<u8>>,
+pub(crate) struct LibraryFunction {
+    pub(crate) name: String,
+    pub(crate) flags: ScriptFlags,
+    pub(crate) description: Option<Vec<u8>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Library {
-    pub name: String,
-    pub code: Arc<[u8]>,
+pub(crate) struct Library {
+    pub(crate) name: String,
+    pub(crate) code: Arc<[u8]>,
     /// The SHA1 of the code.
-    pub sha: Sha,
+    pub(crate) sha: Sha,
     /// Sorted by name. Names are unique even when case is ignored.
-    pub functions: Vec<LibraryFunction>,
+    pub(crate) functions: Vec<LibraryFunction>,
 }
 
 impl Library {
     /// Returns `None` if there are no functions, or if the library or a function has an invalid
     /// name.
-    pub fn new(name: &str, code: &[u8], mut functions: Vec<LibraryFunction>) -> Option<Self> {
+    pub(crate) fn new(
+        name: &str,
+        code: &[u8],
+        mut functions: Vec<LibraryFunction>,
+    ) -> Option<Self> {
         functions.sort_by(|left, right| left.name.cmp(&right.name));
         let are_names = functions.iter().all(|function| is_name(function.name.as_bytes()));
         let is_one = is_name(name.as_bytes()) && are_names && !functions.is_empty();
@@ -55,13 +59,13 @@ impl Library {
 const OVERHEAD: usize = 128;
 
 /// Whether a library or a function can have this name.
-pub fn is_name(name: &[u8]) -> bool {
+pub(crate) fn is_name(name: &[u8]) -> bool {
     !name.is_empty() && name.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_')
 }
 
 /// Why a library cannot be added.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
-pub enum LibraryError {
+pub(crate) enum LibraryError {
     #[error("ERR Library {0} already exists")]
     Library(String),
     #[error("ERR Function {0} already exists")]
@@ -79,7 +83,7 @@ impl From<LibraryError> for CommandError {
 /// At most [`LIBRARIES_MAX`] libraries, totalling at most [`LIBRARY_BYTES_MAX`]. Function names are
 /// unique across libraries, ignoring case.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Libraries {
+pub(crate) struct Libraries {
     by_name: BTreeMap<String, Library>,
     /// Maps each lower-case function name to its library.
     owners: BTreeMap<String, Owner>,
@@ -112,16 +116,16 @@ impl Hash for Libraries {
 impl Libraries {
     /// A digest of the code of all libraries, in constant time.
     #[inline]
-    pub fn digest(&self) -> u64 {
+    pub(crate) fn digest(&self) -> u64 {
         self.digest
     }
 
-    pub fn get(&self, name: &[u8]) -> Option<&Library> {
+    pub(crate) fn get(&self, name: &[u8]) -> Option<&Library> {
         self.by_name.get(std::str::from_utf8(name).ok()?)
     }
 
     /// Looks up a function and its library, ignoring case.
-    pub fn function(&self, name: &[u8]) -> Option<(&Library, &LibraryFunction)> {
+    pub(crate) fn function(&self, name: &[u8]) -> Option<(&Library, &LibraryFunction)> {
         let name = std::str::from_utf8(name).ok()?;
         let owner =
             self.owners.get(name).or_else(|| self.owners.get(&name.to_ascii_lowercase()))?;
@@ -134,7 +138,7 @@ impl Libraries {
     /// # Errors
     ///
     /// On error, nothing is changed.
-    pub fn insert(&mut self, library: Library, replaces: bool) -> Result<(), LibraryError> {
+    pub(crate) fn insert(&mut self, library: Library, replaces: bool) -> Result<(), LibraryError> {
         let previous = self.by_name.get(&library.name);
         if previous.is_some() && !replaces {
             return Err(LibraryError::Library(library.name));
@@ -167,7 +171,7 @@ impl Libraries {
     }
 
     /// Returns false if there is no such library.
-    pub fn remove(&mut self, name: &[u8]) -> bool {
+    pub(crate) fn remove(&mut self, name: &[u8]) -> bool {
         let name = std::str::from_utf8(name).unwrap_or_default();
         let Some(library) = self.by_name.remove(name) else { return false };
         self.bytes -= library.bytes();
@@ -180,19 +184,15 @@ impl Libraries {
     }
 
     /// Sorted by name.
-    pub fn iter(&self) -> impl Iterator<Item = &Library> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Library> {
         self.by_name.values()
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.by_name.len()
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.by_name.is_empty()
-    }
-
-    pub fn function_count(&self) -> usize {
+    pub(crate) fn function_count(&self) -> usize {
         self.owners.len()
     }
 
@@ -201,7 +201,7 @@ impl Libraries {
     }
 
     /// The accounted size of all libraries.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 }

@@ -11,7 +11,7 @@ use std::sync::LazyLock;
 use memchr::{memchr, memchr2, memmem};
 
 /// The constants that Valkey adds to `server`, as fields of a Lua table.
-pub const VALKEY_CONSTANTS: &str =
+pub(crate) const VALKEY_CONSTANTS: &str =
     "SERVER_NAME='mayfly',VALKEY_VERSION='9.1.0',VALKEY_VERSION_NUM=0x090100";
 
 /// `redis` is a different table while a library loads, so each function looks it up when called.
@@ -31,7 +31,7 @@ static SHIM: LazyLock<String> = LazyLock::new(|| {
 const FORM_FEED: u8 = 0x0c;
 
 /// A library's code in a form that Redis and Valkey both load.
-pub fn for_redis(code: &[u8]) -> Cow<'_, [u8]> {
+pub(crate) fn for_redis(code: &[u8]) -> Cow<'_, [u8]> {
     let (head, body) = split(code);
     let needs_shim = !body.starts_with(SHIM.as_bytes()) && mentions_server(body);
     if !needs_shim && !head.contains(&FORM_FEED) {
@@ -44,7 +44,7 @@ pub fn for_redis(code: &[u8]) -> Cow<'_, [u8]> {
 }
 
 /// The code without its shim, or `None` if it has none.
-pub fn original(code: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn original(code: &[u8]) -> Option<Vec<u8>> {
     let (head, body) = split(code);
     body.strip_prefix(SHIM.as_bytes()).map(|body| [head, body].concat())
 }

@@ -33,12 +33,12 @@ struct Names {
 impl ReadOnlyScripts {
     /// Whether nothing has changed since one was cloned from the other.
     #[inline]
-    pub fn is_same(&self, other: &Self) -> bool {
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
     #[inline]
-    pub fn has_script(&self, digits: &[u8]) -> bool {
+    pub(crate) fn has_script(&self, digits: &[u8]) -> bool {
         !(self.0.loaded.is_empty() && self.0.evictable.is_empty())
             && Sha::parse(digits).is_some_and(|sha| self.has_sha(&sha))
     }
@@ -48,13 +48,13 @@ impl ReadOnlyScripts {
     }
 
     #[inline]
-    pub fn has_function(&self, name: &[u8]) -> bool {
+    pub(crate) fn has_function(&self, name: &[u8]) -> bool {
         self.0.functions.contains(name)
     }
 
     /// Records a script that a log entry has just added or used.
     #[inline]
-    pub fn note_script(&mut self, sha: Sha, flags: ScriptFlags, origin: ScriptOrigin) {
+    pub(crate) fn note_script(&mut self, sha: Sha, flags: ScriptFlags, origin: ScriptOrigin) {
         if flags.contains(ScriptFlags::NO_WRITES) && !self.has_sha(&sha) {
             let Names { loaded, evictable, .. } = Arc::make_mut(&mut self.0);
             insert(if origin == ScriptOrigin::Load { loaded } else { evictable }, sha);
@@ -62,7 +62,7 @@ impl ReadOnlyScripts {
     }
 
     /// Records a script that EVAL has just added. Before a flush, it may have been a loaded one.
-    pub fn note_evaluated(&mut self, sha: Sha, flags: ScriptFlags) {
+    pub(crate) fn note_evaluated(&mut self, sha: Sha, flags: ScriptFlags) {
         if !self.0.evictable.is_empty() || self.0.loaded.contains(&sha) {
             let names = Arc::make_mut(&mut self.0);
             names.evictable.clear();
@@ -73,7 +73,7 @@ impl ReadOnlyScripts {
 
     /// Records the current flags of a function.
     #[inline]
-    pub fn note_function(&mut self, name: &[u8], flags: ScriptFlags) {
+    pub(crate) fn note_function(&mut self, name: &[u8], flags: ScriptFlags) {
         let only_reads = flags.contains(ScriptFlags::NO_WRITES) && name.len() <= NAME_BYTES_MAX;
         match (self.has_function(name), only_reads) {
             (false, true) => insert(&mut Arc::make_mut(&mut self.0).functions, name.into()),

@@ -8,7 +8,7 @@ bitflags! {
     /// The flags of a script
     /// (<https://redis.io/docs/latest/develop/programmability/lua-api/#script_flags>).
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-    pub struct ScriptFlags: u8 {
+    pub(crate) struct ScriptFlags: u8 {
         const NO_WRITES = 1;
         const ALLOW_OOM = 1 << 1;
         const ALLOW_STALE = 1 << 2;
@@ -20,7 +20,7 @@ bitflags! {
 }
 
 /// In the order in which FUNCTION LIST shows them.
-pub const NAMES: [(&str, ScriptFlags); 5] = [
+pub(crate) const NAMES: [(&str, ScriptFlags); 5] = [
     ("no-writes", ScriptFlags::NO_WRITES),
     ("allow-oom", ScriptFlags::ALLOW_OOM),
     ("allow-stale", ScriptFlags::ALLOW_STALE),
@@ -28,24 +28,24 @@ pub const NAMES: [(&str, ScriptFlags); 5] = [
     ("allow-cross-slot-keys", ScriptFlags::ALLOW_CROSS_SLOT_KEYS),
 ];
 
-pub fn flag_of(name: &[u8]) -> Option<ScriptFlags> {
+pub(crate) fn flag_of(name: &[u8]) -> Option<ScriptFlags> {
     NAMES.iter().find(|(known, _)| known.as_bytes() == name).map(|(_, flag)| *flag)
 }
 
 /// Whether a script for EVAL has the flag `no-writes`.
-pub fn says_it_only_reads(source: &[u8]) -> bool {
+pub(crate) fn says_it_only_reads(source: &[u8]) -> bool {
     of_script(source).is_ok_and(|shebang| shebang.flags.contains(ScriptFlags::NO_WRITES))
 }
 
-pub struct Shebang<'a> {
-    pub flags: ScriptFlags,
+pub(crate) struct Shebang<'a> {
+    pub(crate) flags: ScriptFlags,
     /// The source to compile. It starts at the end of the first line, so that line numbers are
     /// preserved.
-    pub body: &'a [u8],
+    pub(crate) body: &'a [u8],
 }
 
 /// Parses the shebang of an EVAL script.
-pub fn of_script(source: &[u8]) -> Result<Shebang<'_>, CommandError> {
+pub(crate) fn of_script(source: &[u8]) -> Result<Shebang<'_>, CommandError> {
     if !source.starts_with(b"#!") {
         return Ok(Shebang { flags: ScriptFlags::NO_SHEBANG, body: source });
     }
@@ -72,16 +72,16 @@ pub fn of_script(source: &[u8]) -> Result<Shebang<'_>, CommandError> {
 }
 
 /// The shebang of a library.
-pub struct LibraryHead<'a> {
-    pub engine: &'a [u8],
+pub(crate) struct LibraryHead<'a> {
+    pub(crate) engine: &'a [u8],
     /// `None` if the name is given but empty.
-    pub name: Option<&'a [u8]>,
+    pub(crate) name: Option<&'a [u8]>,
     /// See [`Shebang::body`].
-    pub body: &'a [u8],
+    pub(crate) body: &'a [u8],
 }
 
 /// Parses the shebang of a library.
-pub fn of_library(code: &[u8]) -> Result<LibraryHead<'_>, CommandError> {
+pub(crate) fn of_library(code: &[u8]) -> Result<LibraryHead<'_>, CommandError> {
     if !code.starts_with(b"#!") {
         return Err(CommandError::text("ERR Missing library metadata"));
     }

@@ -37,7 +37,7 @@ pub(crate) struct Sessions {
     /// The earliest deadline of any link.
     deadline_ms: Option<Millis>,
     /// Not replicated.
-    pub receipts: Receipts,
+    pub(crate) receipts: Receipts,
 }
 
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Hash)]
@@ -86,37 +86,43 @@ impl Session {
 
 impl Sessions {
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.links.is_empty()
     }
 
     #[inline]
-    pub fn footprint(&self) -> usize {
+    pub(crate) fn footprint(&self) -> usize {
         RECORD_BYTES * (self.links.len() + self.sessions.len())
     }
 
     #[inline]
-    pub fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self) -> Option<Millis> {
         self.deadline_ms
     }
 
     /// Whether this client is a session that can be taken over.
     #[inline]
-    pub fn contains(&self, id: SessionId) -> bool {
+    pub(crate) fn contains(&self, id: SessionId) -> bool {
         self.names.contains_key(&id)
     }
 
     /// The session's name, and the number of its last request that has blocked.
-    pub fn blocked_request(&self, id: SessionId) -> Option<(u64, u64)> {
+    pub(crate) fn blocked_request(&self, id: SessionId) -> Option<(u64, u64)> {
         self.names.get(&id).map(|name| (*name, self.sessions[name].blocked))
     }
 
-    pub fn set_blocked(&mut self, name: u64, number: u64) {
+    pub(crate) fn set_blocked(&mut self, name: u64, number: u64) {
         self.sessions.entry(name).and_modify(|it| it.blocked = number);
     }
 
     /// Adds a link, unless it exists or exceeds `quota`. Without `grace_ms`, it has been in use.
-    pub fn open(&mut self, link: u64, host: MemberId, grace_ms: Option<Millis>, quota: usize) {
+    pub(crate) fn open(
+        &mut self,
+        link: u64,
+        host: MemberId,
+        grace_ms: Option<Millis>,
+        quota: usize,
+    ) {
         // Links may exceed the quota a little, since sessions must be able to move to new ones.
         if self.footprint() < quota.saturating_add(quota / 8) {
             self.links.entry(link).or_insert(Link {
@@ -131,14 +137,14 @@ impl Sessions {
     }
 
     /// Stops a link's requests, and starts its grace period.
-    pub fn fence(&mut self, link: u64, is_closed: bool, now_ms: Millis) {
+    pub(crate) fn fence(&mut self, link: u64, is_closed: bool, now_ms: Millis) {
         let Some(link) = self.links.get_mut(&link) else { return };
         (link.is_fenced, link.is_closed) = (true, link.is_closed || is_closed);
         let deadline_ms = *link.deadline_ms.get_or_insert(now_ms.saturating_add(link.grace_ms));
         self.deadline_ms = Some(self.deadline_ms.unwrap_or(Millis::MAX).min(deadline_ms));
     }
 
-    pub fn keep_members(&mut self, is_member: impl Fn(MemberId) -> bool, now_ms: Millis) {
+    pub(crate) fn keep_members(&mut self, is_member: impl Fn(MemberId) -> bool, now_ms: Millis) {
         let gone = self.links.iter().filter(|(_, link)| !is_member(MemberId(link.host)));
         for link in Vec::from_iter(gone.map(|(link, _)| *link)) {
             self.fence(link, true, now_ms);
@@ -148,7 +154,7 @@ impl Sessions {
     /// Records requests that are about to run. Returns `None` if they must not, and otherwise
     /// whether their session has a record.
     #[inline]
-    pub fn admit(&mut self, span: &Span, host: MemberId, quota: usize) -> Option<bool> {
+    pub(crate) fn admit(&mut self, span: &Span, host: MemberId, quota: usize) -> Option<bool> {
         let Address { link, name, client } = span.address;
         let last = span.first.saturating_add(span.count.into()).saturating_sub(1);
         match self.links.get(&link) {
@@ -176,7 +182,13 @@ impl Sessions {
 
     /// Moves a session that has sent its last requests over the link `from`. `number` is that of
     /// this request, so an attempt that its entry node has aborted cannot undo a later one.
-    pub fn adopt(&mut self, to: Address, host: MemberId, from: u64, number: u64) -> Adoption {
+    pub(crate) fn adopt(
+        &mut self,
+        to: Address,
+        host: MemberId,
+        from: u64,
+        number: u64,
+    ) -> Adoption {
         let (Address { link, name, client }, Some(old_link)) = (to, self.links.get(&from)) else {
             return Adoption::Unknown;
         };
@@ -194,7 +206,7 @@ impl Sessions {
     }
 
     /// Removes a session, unless it has moved. `is_agreed` says that its entry node has ended it.
-    pub fn end(&mut self, id: SessionId, is_agreed: bool) {
+    pub(crate) fn end(&mut self, id: SessionId, is_agreed: bool) {
         match self.names.get(&id) {
             Some(&name) if is_agreed => _ = self.remove(name),
             Some(&name) => self.forget(name),
@@ -203,7 +215,7 @@ impl Sessions {
     }
 
     /// Moves the grace periods along with a step of the clock.
-    pub fn follow_step(&mut self, step: Skew) {
+    pub(crate) fn follow_step(&mut self, step: Skew) {
         let of_links = self.links.values_mut().map(|link| &mut link.deadline_ms);
         for at_ms in of_links.chain([&mut self.deadline_ms]).flatten() {
             *at_ms = step.translate(*at_ms);
@@ -211,7 +223,7 @@ impl Sessions {
     }
 
     /// Removes and returns the sessions that nobody has taken over in time.
-    pub fn expire(&mut self, now_ms: Millis) -> Vec<SessionId> {
+    pub(crate) fn expire(&mut self, now_ms: Millis) -> Vec<SessionId> {
         let is_due = |link: &Link| link.deadline_ms.is_some_and(|it| it <= now_ms);
         let due = self.sessions.iter().filter(|(_, it)| is_due(&self.links[&it.link]));
         let (names, ids): (Vec<u64>, Vec<_>) = due.map(|(name, it)| (*name, it.id())).unzip();
@@ -241,18 +253,18 @@ impl Sessions {
     }
 
     /// 0 if there are none.
-    pub fn digest(&self) -> u128 {
+    pub(crate) fn digest(&self) -> u128 {
         if self.is_empty() { 0 } else { digest_of(&(&self.links, &self.sessions)) }
     }
 
     /// The replicated state, in the order in which it must be [restored](Self::restore).
-    pub fn records(&self) -> impl Iterator<Item = Record> {
+    pub(crate) fn records(&self) -> impl Iterator<Item = Record> {
         let links = self.links.iter().map(|(name, it)| Record::Link(*name, *it));
         links.chain(self.sessions.iter().map(|(name, it)| Record::Session(*name, *it)))
     }
 
     /// Returns false if the record is invalid or a duplicate.
-    pub fn restore(&mut self, record: Record) -> bool {
+    pub(crate) fn restore(&mut self, record: Record) -> bool {
         match record {
             Record::Link(name, link) => {
                 self.deadline_ms = self.deadline_ms.into_iter().chain(link.deadline_ms).min();

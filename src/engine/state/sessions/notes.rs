@@ -11,8 +11,8 @@ use crate::numbers::Millis;
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug)]
 pub(crate) struct Note {
     /// The position of the request that it concerns. Notes are in that order.
-    pub at: u32,
-    pub subject: Subject,
+    pub(crate) at: u32,
+    pub(crate) subject: Subject,
 }
 
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug)]
@@ -27,22 +27,22 @@ pub(crate) enum Subject {
 /// Consecutive requests of one session.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug)]
 pub(crate) struct Span {
-    pub address: Address,
-    pub first: u64,
-    pub count: u32,
+    pub(crate) address: Address,
+    pub(crate) first: u64,
+    pub(crate) count: u32,
     /// If false, the numbers are only upper bounds, so no receipts are kept.
-    pub is_exact: bool,
-    pub is_resp3: bool,
+    pub(crate) is_exact: bool,
+    pub(crate) is_resp3: bool,
     /// The entry node has the replies to all earlier spans.
-    pub acknowledges: bool,
+    pub(crate) acknowledges: bool,
 }
 
 /// The names that the entry node has chosen, and the session's client id on its host.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Address {
-    pub link: u64,
-    pub name: u64,
-    pub client: u64,
+    pub(crate) link: u64,
+    pub(crate) name: u64,
+    pub(crate) client: u64,
 }
 
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug)]
@@ -73,17 +73,17 @@ pub(crate) enum Event {
 }
 
 #[derive(Archive, Serialize, Deserialize, Default)]
-pub(crate) struct Notes(pub Vec<Note>);
+pub(crate) struct Notes(pub(crate) Vec<Note>);
 
 impl Notes {
-    pub fn encode(&self) -> AlignedVec {
+    pub(crate) fn encode(&self) -> AlignedVec {
         let bytes = size_of::<ArchivedNotes>() + self.0.len() * size_of::<ArchivedNote>();
         to_bytes_in::<_, Failure>(self, AlignedVec::with_capacity(bytes))
             .expect("invariant: plain data always archives")
     }
 
     /// Invalid bytes give no notes.
-    pub fn decode(bytes: &[u8]) -> Self {
+    pub(crate) fn decode(bytes: &[u8]) -> Self {
         let mut aligned = AlignedVec::<16>::with_capacity(bytes.len());
         aligned.extend_from_slice(bytes);
         rkyv::from_bytes::<Self, Failure>(&aligned).unwrap_or_default()

@@ -48,13 +48,13 @@ impl Kept {
 }
 
 impl Receipts {
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// Keeps the replies to a session's requests from `first` on, and its earlier ones unless they
     /// are acknowledged. Beyond `bytes_max`, the least recently active sessions lose theirs.
-    pub fn add(
+    pub(crate) fn add(
         &mut self,
         (name, first): (u64, u64),
         replies: &[u8],
@@ -94,12 +94,12 @@ impl Receipts {
         }
     }
 
-    pub fn remove(&mut self, name: u64) {
+    pub(crate) fn remove(&mut self, name: u64) {
         self.bytes -= self.by_name.remove(&name).map_or(0, |it| it.bytes());
     }
 
     /// Encodes a session's [`History`].
-    pub fn history(&self, name: u64, last: u64) -> Vec<u8> {
+    pub(crate) fn history(&self, name: u64, last: u64) -> Vec<u8> {
         let records = self.by_name.get(&name).map_or(&[][..], |it| &it.records);
         [&last.to_le_bytes(), records].concat()
     }
@@ -108,17 +108,17 @@ impl Receipts {
 /// What an entry node learns when it moves a session.
 pub(crate) struct History {
     /// No later request has run, or ever will.
-    pub last: u64,
-    pub replies: BTreeMap<u64, Vec<u8>>,
+    pub(crate) last: u64,
+    pub(crate) replies: BTreeMap<u64, Vec<u8>>,
 }
 
 impl History {
     /// About the memory that it takes.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.replies.values().map(|it| ENTRY_BYTES + it.len()).sum()
     }
 
-    pub fn decode(mut bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(mut bytes: &[u8]) -> Option<Self> {
         let word =
             |bytes: &mut &[u8]| Some(u64::from_le_bytes(*bytes.split_off(..8)?.first_chunk()?));
         let (last, mut replies) = (word(&mut bytes)?, BTreeMap::new());

@@ -24,7 +24,8 @@ use crate::engine::base::slot::SlotBits;
 use crate::engine::keyspace::digest_of;
 use crate::shard::{ByteSet, Layout, Revision, Shard, SlotSet, View};
 
-pub use routing::{CROSS_SLOT, Route, redirection, route};
+pub(crate) use routing::{CROSS_SLOT, redirection};
+pub use routing::{Route, route};
 
 /// The state of a shard, with what is derived from it.
 #[derive(Default)]
@@ -48,17 +49,17 @@ pub struct Sharding {
 /// How far a shard has come with what all shards exchange: the reply to RAFT.SHARD STANDING.
 #[derive(Archive, Serialize, Deserialize, Default, PartialEq, Eq)]
 pub(crate) struct Standing {
-    pub messages: Positions,
-    pub revision: Revision,
+    pub(crate) messages: Positions,
+    pub(crate) revision: Revision,
 }
 
 /// What an entry has left for the node to do. It is not replicated.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct News {
-    pub deleted: Option<Deleted>,
+pub(crate) struct News {
+    pub(crate) deleted: Option<Deleted>,
     /// Elements that blocked clients never received, and whose slots now belong to another shard.
     /// The last one was popped first.
-    pub strays: Vec<Taken>,
+    pub(crate) strays: Vec<Taken>,
 }
 
 /// The sets of the same names in [`Shard`]. An unsharded cluster serves all slots.
@@ -66,8 +67,8 @@ pub struct News {
 pub struct Slots {
     pub served: SlotSet,
     pub held: SlotSet,
-    pub hidden: SlotSet,
-    pub garbage: SlotSet,
+    pub(crate) hidden: SlotSet,
+    pub(crate) garbage: SlotSet,
 }
 
 impl Default for Slots {
@@ -84,7 +85,7 @@ impl Slots {
     }
 
     /// The slots that are served or frozen.
-    pub fn owned(&self) -> SlotSet {
+    pub(crate) fn owned(&self) -> SlotSet {
         self.served.union(&self.held).without(&self.hidden)
     }
 }
@@ -121,16 +122,16 @@ impl Sharding {
 
     /// Whether keys are being deleted, which takes further entries.
     #[inline]
-    pub fn has_garbage(&self) -> bool {
+    pub(crate) fn has_garbage(&self) -> bool {
         !self.slots.garbage.is_empty()
     }
 
-    pub fn deletion(&self) -> Deletion {
+    pub(crate) fn deletion(&self) -> Deletion {
         self.deletion
     }
 
     #[inline]
-    pub fn has_news(&self) -> bool {
+    pub(crate) fn has_news(&self) -> bool {
         self.news.deleted.is_some() || !self.news.strays.is_empty() || self.call.is_some()
     }
 
@@ -148,7 +149,7 @@ impl Sharding {
         self.call.take()
     }
 
-    pub fn take_news(&mut self) -> News {
+    pub(crate) fn take_news(&mut self) -> News {
         std::mem::take(&mut self.news)
     }
 
@@ -173,15 +174,15 @@ impl Sharding {
 
 /// The progress of a deletion. It is replicated, and all zero while there is no garbage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Deletion {
+pub(crate) struct Deletion {
     /// The hash of the next key to visit. It wraps around, since slots can be added at any time.
-    pub cursor: u64,
-    pub deleted_keys: u64,
+    pub(crate) cursor: u64,
+    pub(crate) deleted_keys: u64,
 }
 
 /// A finished deletion, for the log.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Deleted {
-    pub slots: SlotSet,
-    pub keys: u64,
+pub(crate) struct Deleted {
+    pub(crate) slots: SlotSet,
+    pub(crate) keys: u64,
 }

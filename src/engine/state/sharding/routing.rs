@@ -9,7 +9,7 @@ use crate::engine::command::batch::{Arguments, Command, Commands};
 use crate::engine::command::{Begin, CommandId, CommandSpec, KeyLayout, keys_of, traits};
 use crate::shard::{Health, JobId, Shard, SlotSet, Stage};
 
-pub const CROSS_SLOT: CommandError =
+pub(crate) const CROSS_SLOT: CommandError =
     CommandError::text("CROSSSLOT Keys in request don't hash to the same slot");
 const PLAIN_CROSS_SLOT: CommandError = CommandError::text(
     "CROSSSLOT Keys in request don't hash to the same slot. Give them one hash tag, as in \
@@ -34,7 +34,7 @@ pub enum Route {
 impl Route {
     /// The route of a request that has the keys of both.
     #[inline]
-    pub fn and(self, other: Self) -> Self {
+    pub(crate) fn and(self, other: Self) -> Self {
         match (self, other) {
             (Self::NoKeys, route) | (route, Self::NoKeys) => route,
             _ if self == other => self,
@@ -42,7 +42,7 @@ impl Route {
         }
     }
 
-    pub fn of_keys<'a>(keys: impl IntoIterator<Item = &'a [u8]>) -> Self {
+    pub(crate) fn of_keys<'a>(keys: impl IntoIterator<Item = &'a [u8]>) -> Self {
         keys.into_iter().fold(Self::NoKeys, |route, key| route.and(Self::Slot(key_slot(key))))
     }
 }
@@ -198,7 +198,7 @@ impl Sharding {
 /// The error for a slot that the shard does not serve: MOVED, or CLUSTERDOWN if there is no node to
 /// redirect to.
 #[cold]
-pub fn redirection(shard: &Shard, slot: u16) -> CommandError {
+pub(crate) fn redirection(shard: &Shard, slot: u16) -> CommandError {
     let view = shard.view();
     if !view.has_joined {
         return DOWN;

@@ -20,14 +20,14 @@ use crate::engine::keyspace::SessionId;
 use crate::numbers::Millis;
 
 /// The most commands that share one measurement.
-pub const RUN_MAX: usize = 32;
+pub(crate) const RUN_MAX: usize = 32;
 
 /// A command with more arguments is always timed individually.
 const ARGUMENTS_BRIEF_MAX: usize = 64;
 
 /// Below this slow log threshold every command is timed individually, since a run of brief commands
 /// can take this long.
-pub const ALONE_NANOS_MIN: u64 = 1_000_000;
+pub(crate) const ALONE_NANOS_MIN: u64 = 1_000_000;
 
 /// How many commands are timed individually after a slow run.
 const ALONE_AFTER_SLOW_RUN: u32 = 4096;
@@ -44,28 +44,28 @@ const EXCERPT_BYTES_MAX: usize = 128;
 
 /// The duration and reply size at which a command is logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Thresholds {
+pub(crate) struct Thresholds {
     /// `u64::MAX` disables this threshold.
-    pub nanos: u64,
+    pub(crate) nanos: u64,
     /// `usize::MAX` disables this threshold.
-    pub reply_bytes: usize,
+    pub(crate) reply_bytes: usize,
     /// Whether to keep latency histograms.
-    pub tracks: bool,
+    pub(crate) tracks: bool,
 }
 
 impl Thresholds {
-    pub const NONE: Self = Self { nanos: u64::MAX, reply_bytes: usize::MAX, tracks: false };
+    pub(crate) const NONE: Self = Self { nanos: u64::MAX, reply_bytes: usize::MAX, tracks: false };
 }
 
 /// A command that was slow or had a large reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Notable {
+pub(crate) struct Notable {
     /// Name and arguments, truncated by [`excerpt`].
-    pub words: Vec<Vec<u8>>,
-    pub nanos: u64,
-    pub reply_bytes: usize,
+    pub(crate) words: Vec<Vec<u8>>,
+    pub(crate) nanos: u64,
+    pub(crate) reply_bytes: usize,
     /// Whether the command has the `FAST` flag.
-    pub is_fast: bool,
+    pub(crate) is_fast: bool,
 }
 
 impl Notable {
@@ -81,7 +81,7 @@ impl Notable {
 
 /// The stopwatch of an engine.
 #[derive(Clone, Debug)]
-pub struct Timing {
+pub(crate) struct Timing {
     /// A monotonic clock in nanoseconds. Without one, nothing is timed.
     clock: Option<fn() -> u64>,
     thresholds: Thresholds,
@@ -134,7 +134,7 @@ impl Default for Timing {
 }
 
 impl Timing {
-    pub fn set_clock(&mut self, clock: fn() -> u64) {
+    pub(crate) fn set_clock(&mut self, clock: fn() -> u64) {
         self.clock = Some(clock);
     }
 
@@ -155,13 +155,13 @@ impl Timing {
     }
 
     #[inline]
-    pub fn has_notable(&self) -> bool {
+    pub(crate) fn has_notable(&self) -> bool {
         !self.notable.is_empty()
     }
 
     /// The commands that have exceeded a threshold since the last call.
     #[inline]
-    pub fn take_notable(&mut self) -> Vec<Notable> {
+    pub(crate) fn take_notable(&mut self) -> Vec<Notable> {
         std::mem::take(&mut self.notable)
     }
 }
@@ -361,11 +361,11 @@ impl CommandStats {
 }
 
 /// Latency histograms, indexed by [`stat_slot`]. `None` until the command is first timed.
-pub type Histograms = Vec<Option<Box<Histogram>>>;
+pub(crate) type Histograms = Vec<Option<Box<Histogram>>>;
 
 /// Truncates a command for the slow log, in both the number and the length of its arguments.
 /// `count` includes the command's name.
-pub fn excerpt<'a>(args: impl Iterator<Item = &'a [u8]>, count: usize) -> Vec<Vec<u8>> {
+pub(crate) fn excerpt<'a>(args: impl Iterator<Item = &'a [u8]>, count: usize) -> Vec<Vec<u8>> {
     let kept = if count > EXCERPT_ARGUMENTS_MAX { EXCERPT_ARGUMENTS_MAX - 1 } else { count };
     let mut excerpt: Vec<Vec<u8>> = args.take(kept).map(|it| truncate(it).into_owned()).collect();
     if count > kept {

@@ -31,47 +31,47 @@ use crate::numbers::MemberId;
 
 /// A client's CLIENT TRACKING options.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Terms {
+pub(crate) struct Terms {
     /// The client's session number.
-    pub session: u64,
+    pub(crate) session: u64,
     /// NOLOOP: the client is not notified of its own changes.
-    pub is_noloop: bool,
+    pub(crate) is_noloop: bool,
     /// BCAST: the client is notified of all keys with one of these prefixes, whether or not it has
     /// read them.
-    pub prefixes: Option<BTreeSet<Vec<u8>>>,
+    pub(crate) prefixes: Option<BTreeSet<Vec<u8>>>,
     /// Add `prefixes` to the client's existing ones instead of replacing them.
-    pub adds_prefixes: bool,
+    pub(crate) adds_prefixes: bool,
     /// REDIRECT: the client that receives the invalidations instead.
-    pub target: Option<Subscriber>,
+    pub(crate) target: Option<Subscriber>,
 }
 
 /// Enables tracking for a client with the given options, or disables it if there are none.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Change {
-    pub client: Subscriber,
-    pub terms: Option<Terms>,
+pub(crate) struct Change {
+    pub(crate) client: Subscriber,
+    pub(crate) terms: Option<Terms>,
 }
 
 /// The pending invalidations for one client.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Invalidation {
-    pub target: Option<Subscriber>,
+pub(crate) struct Invalidation {
+    pub(crate) target: Option<Subscriber>,
     /// The client must flush its whole cache. No individual keys are sent in that case.
-    pub drops_all: bool,
+    pub(crate) drops_all: bool,
     /// Modified keys that the client has read.
-    pub keys: Vec<SmallBytes>,
+    pub(crate) keys: Vec<SmallBytes>,
     /// Modified keys, grouped by the prefix that the client subscribed to.
-    pub by_prefix: BTreeMap<Vec<u8>, BTreeSet<SmallBytes>>,
+    pub(crate) by_prefix: BTreeMap<Vec<u8>, BTreeSet<SmallBytes>>,
 }
 
 impl Invalidation {
     /// Replaces the individual keys with a full flush. Used when there are too many.
-    pub fn drop_all(&mut self) {
+    pub(crate) fn drop_all(&mut self) {
         *self = Self { target: self.target, drops_all: true, ..Self::default() };
     }
 
     /// Size in bytes, as counted against queue limits.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         let of_key = |key: &SmallBytes| size_of::<SmallBytes>() + key.len();
         let by_prefix = self.by_prefix.iter().map(|(prefix, keys)| {
             size_of::<(Vec<u8>, BTreeSet<SmallBytes>)>()
@@ -84,7 +84,7 @@ impl Invalidation {
 
 /// The current client, saved while a blocked client's command is retried.
 #[derive(Debug)]
-pub struct Outer(Option<Subscriber>, bool);
+pub(crate) struct Outer(Option<Subscriber>, bool);
 
 /// The clients that have read a key, in order.
 type Readers = SmallVec<[Subscriber; 1]>;
@@ -92,7 +92,7 @@ type Readers = SmallVec<[Subscriber; 1]>;
 /// Invariant: every entry of `keys` has a reader, and `items` is the total number of readers.
 /// `prefixes` and `sessions` index `clients`.
 #[derive(Debug)]
-pub struct Tracking {
+pub(crate) struct Tracking {
     clients: BTreeMap<Subscriber, Terms>,
     sessions: BTreeMap<u64, Subscriber>,
     keys: IndexMap<SmallBytes, Readers, SecretState>,
@@ -112,8 +112,6 @@ pub struct Tracking {
     /// tracked.
     current: Option<Subscriber>,
     remembers: bool,
-    /// Only for the hidden methods, which are kept because they were released.
-    script_reads: bool,
     gathered: BTreeMap<Subscriber, Invalidation>,
     gathered_bytes: usize,
 }
@@ -133,7 +131,6 @@ impl Default for Tracking {
             member: None,
             current: None,
             remembers: false,
-            script_reads: false,
             gathered: BTreeMap::new(),
             gathered_bytes: 0,
         }
@@ -143,24 +140,24 @@ impl Default for Tracking {
 impl Tracking {
     /// Whether any client has tracking enabled.
     #[inline]
-    pub fn is_active(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         !self.clients.is_empty()
     }
 
-    pub fn key_count(&self) -> usize {
+    pub(crate) fn key_count(&self) -> usize {
         self.keys.len()
     }
 
     /// The number of (key, reader) pairs.
-    pub fn item_count(&self) -> usize {
+    pub(crate) fn item_count(&self) -> usize {
         self.items
     }
 
-    pub fn prefix_count(&self) -> usize {
+    pub(crate) fn prefix_count(&self) -> usize {
         self.prefixes.len()
     }
 
-    pub fn apply(&mut self, change: Change) {
+    pub(crate) fn apply(&mut self, change: Change) {
         let Change { client, terms } = change;
         let mut kept = BTreeSet::new();
         if let Some(previous) = self.clients.remove(&client) {
@@ -205,7 +202,7 @@ impl Tracking {
     }
 
     /// Sets the maximum number of tracked keys. 0 means no limit.
-    pub fn set_keys_max(&mut self, keys_max: usize) {
+    pub(crate) fn set_keys_max(&mut self, keys_max: usize) {
         self.keys_max = Some(keys_max).filter(|max| *max > 0);
         self.keep_bound();
     }
@@ -231,23 +228,23 @@ impl Tracking {
     }
 
     /// Attributes subsequent commands to this client.
-    pub fn begin(&mut self, client: Subscriber, remembers: bool) {
+    pub(crate) fn begin(&mut self, client: Subscriber, remembers: bool) {
         let reads = |terms: &Terms| terms.prefixes.is_none();
         self.remembers = remembers && self.clients.get(&client).is_some_and(reads);
         self.current = Some(client);
     }
 
     /// Attributes subsequent commands to no local client.
-    pub fn end(&mut self) {
+    pub(crate) fn end(&mut self) {
         (self.current, self.remembers) = (None, false);
     }
 
-    pub fn remembers(&self) -> bool {
+    pub(crate) fn remembers(&self) -> bool {
         self.remembers
     }
 
     /// Attributes commands to a blocked client until [`Tracking::go_on`].
-    pub fn begin_for_waiter(&mut self, session: SessionId) -> Outer {
+    pub(crate) fn begin_for_waiter(&mut self, session: SessionId) -> Outer {
         let is_here = self.member == Some(session.member);
         let client = self.sessions.get(&session.number).filter(|_| is_here).copied();
         let outer = Outer(self.current, self.remembers);
@@ -261,33 +258,18 @@ impl Tracking {
     }
 
     /// Restores the client that was current before [`Tracking::begin_for_waiter`].
-    pub fn go_on(&mut self, outer: Outer) {
+    pub(crate) fn go_on(&mut self, outer: Outer) {
         let Outer(current, remembers) = outer;
         (self.current, self.remembers) = (current, remembers);
     }
 
     /// Sets this node's member id. Called for a batch that comes from this node's clients.
-    pub fn set_member(&mut self, member: MemberId) {
+    pub(crate) fn set_member(&mut self, member: MemberId) {
         self.member = Some(member);
     }
 
-    #[doc(hidden)]
-    pub fn begin_script(&mut self) {
-        self.script_reads = false;
-    }
-
-    #[doc(hidden)]
-    pub fn note_read(&mut self) {
-        self.script_reads = true;
-    }
-
-    #[doc(hidden)]
-    pub fn script_reads(&self) -> bool {
-        self.script_reads
-    }
-
     /// Records that the current client has read `key`.
-    pub fn remember(&mut self, key: &[u8]) {
+    pub(crate) fn remember(&mut self, key: &[u8]) {
         let Some(client) = self.current else { return };
         let readers = self.keys.entry(SmallBytes::new(key)).or_default();
         if let Err(position) = readers.binary_search(&client) {
@@ -314,7 +296,7 @@ impl Tracking {
     }
 
     /// Queues invalidations for the modified keys.
-    pub fn invalidate(&mut self, changed: Changed) {
+    pub(crate) fn invalidate(&mut self, changed: Changed) {
         if changed.is_all {
             self.drop_all();
         }
@@ -362,7 +344,7 @@ impl Tracking {
     }
 
     /// Asks every tracking client to flush its whole cache.
-    pub fn drop_all(&mut self) {
+    pub(crate) fn drop_all(&mut self) {
         self.forget_keys();
         self.gathered_bytes = 0;
         for client in self.clients.keys().copied().collect::<Vec<_>>() {
@@ -400,12 +382,12 @@ impl Tracking {
 
     /// Whether any messages are queued.
     #[inline]
-    pub fn has_invalidations(&self) -> bool {
+    pub(crate) fn has_invalidations(&self) -> bool {
         !self.gathered.is_empty()
     }
 
     /// Takes the pending invalidations of all clients.
-    pub fn take_invalidations(&mut self) -> Vec<(Subscriber, Invalidation)> {
+    pub(crate) fn take_invalidations(&mut self) -> Vec<(Subscriber, Invalidation)> {
         self.gathered_bytes = 0;
         std::mem::take(&mut self.gathered).into_iter().collect()
     }

@@ -8,13 +8,13 @@ use std::ops::Range;
 use crate::sys::vector::vectorized;
 
 /// Whether a bit is set.
-pub fn get(bytes: &[u8], position: u64) -> bool {
+pub(crate) fn get(bytes: &[u8], position: u64) -> bool {
     let byte = usize::try_from(position / 8).ok().and_then(|byte| bytes.get(byte));
     byte.is_some_and(|byte| byte & mask(position) != 0)
 }
 
 /// Sets a bit and returns its previous value. Precondition: the bit is within `bytes`.
-pub fn set(bytes: &mut [u8], position: u64, on: bool) -> bool {
+pub(crate) fn set(bytes: &mut [u8], position: u64, on: bool) -> bool {
     let byte = &mut bytes[(position / 8) as usize];
     let was = *byte & mask(position) != 0;
     if on {
@@ -60,7 +60,7 @@ impl Cut {
 }
 
 /// Counts the set bits in a range. Precondition: the range is within `bytes`.
-pub fn count(bytes: &[u8], bits: Range<u64>) -> u64 {
+pub(crate) fn count(bytes: &[u8], bits: Range<u64>) -> u64 {
     let Some(cut) = Cut::new(&bits) else { return 0 };
     let edge = |(byte, mask): (usize, u8)| u64::from((bytes[byte] & mask).count_ones());
     let (words, rest) = bytes[cut.whole].as_chunks();
@@ -79,7 +79,7 @@ pub fn count(bytes: &[u8], bits: Range<u64>) -> u64 {
 }
 
 /// Finds the first bit in a range that equals `on`. Precondition: the range is within `bytes`.
-pub fn find(bytes: &[u8], bits: Range<u64>, on: bool) -> Option<u64> {
+pub(crate) fn find(bytes: &[u8], bits: Range<u64>, on: bool) -> Option<u64> {
     let cut = Cut::new(&bits)?;
     // XOR with this, so that we always search for a set bit.
     let flip = if on { 0 } else { 0xff };
@@ -108,7 +108,7 @@ fn word_of(bytes: &[u8]) -> u64 {
 
 /// A binary bitwise operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Operation {
+pub(crate) enum Operation {
     And,
     Or,
     Xor,
@@ -116,7 +116,7 @@ pub enum Operation {
 
 impl Operation {
     /// Applies the operation in place to `left`. Precondition: `right` is not longer than `left`.
-    pub fn join(self, left: &mut [u8], right: &[u8]) {
+    pub(crate) fn join(self, left: &mut [u8], right: &[u8]) {
         let (shared, rest) = left.split_at_mut(right.len());
         match self {
             Self::And => {
@@ -166,14 +166,14 @@ fn join_with(left: &mut [u8], right: &[u8], join: impl Fn(u8, u8) -> u8) {
 
 /// A BITFIELD type: a big-endian integer that can start at any bit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Field {
+pub(crate) struct Field {
     signed: bool,
     width: u32,
 }
 
 /// What to do with a number that does not fit in its field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Overflow {
+pub(crate) enum Overflow {
     /// Keep the low bits.
     Wrap,
     /// Clamp to the field's range.
@@ -185,18 +185,18 @@ pub enum Overflow {
 impl Field {
     /// Returns `None` unless `width` is 1 to 64 bits if signed, or 1 to 63 if unsigned, so that
     /// every value fits in an `i64`.
-    pub fn new(signed: bool, width: i64) -> Option<Self> {
+    pub(crate) fn new(signed: bool, width: i64) -> Option<Self> {
         let max = if signed { 64 } else { 63 };
         (1..=max).contains(&width).then_some(Self { signed, width: width as u32 })
     }
 
     /// In bits.
-    pub fn width(self) -> u32 {
+    pub(crate) fn width(self) -> u32 {
         self.width
     }
 
     /// The integer whose first bit is at `offset`.
-    pub fn read(self, bytes: &[u8], offset: u64) -> i64 {
+    pub(crate) fn read(self, bytes: &[u8], offset: u64) -> i64 {
         let (covered, shift) = self.place(offset);
         let word = covered.fold(0u128, |word, byte| {
             word << 8 | u128::from(bytes.get(byte).copied().unwrap_or(0))
@@ -205,7 +205,7 @@ impl Field {
     }
 
     /// Writes the low bits of `value` at `offset`. Precondition: the field is within `bytes`.
-    pub fn write(self, bytes: &mut [u8], offset: u64, value: i64) {
+    pub(crate) fn write(self, bytes: &mut [u8], offset: u64, value: i64) {
         let (covered, shift) = self.place(offset);
         let bytes = &mut bytes[covered];
         let mask = u128::from(self.mask()) << shift;
@@ -218,7 +218,7 @@ impl Field {
     }
 
     /// The value to write for `wanted`, or `None` if it overflows with [`Overflow::Fail`].
-    pub fn fit(self, wanted: i128, overflow: Overflow) -> Option<i64> {
+    pub(crate) fn fit(self, wanted: i128, overflow: Overflow) -> Option<i64> {
         let (min, max) = match self.signed {
             true => (-1 << (self.width - 1), (1 << (self.width - 1)) - 1),
             false => (0, i128::from(self.mask())),
@@ -235,13 +235,13 @@ impl Field {
 
     /// Widens a number before the overflow check. For an unsigned field, a negative number is
     /// reinterpreted as a very large one.
-    pub fn number(self, given: i64) -> i128 {
+    pub(crate) fn number(self, given: i64) -> i128 {
         if self.signed { i128::from(given) } else { i128::from(given as u64) }
     }
 
     /// Whether Redis takes this negative number for too large, because its distance from the
     /// field's maximum overflows. Replication repeats BITFIELD, so the results must be the same.
-    pub fn overflows_upwards(self, given: i64) -> bool {
+    pub(crate) fn overflows_upwards(self, given: i64) -> bool {
         self.width < 64 && (self.mask() >> 1).cast_signed().checked_sub(given).is_none()
     }
 

@@ -17,14 +17,14 @@ const NONSCALING: u64 = 8;
 
 /// A validated header.
 pub(super) struct Header {
-    pub scaling: Scaling,
-    pub layers: Vec<Layer>,
+    pub(crate) scaling: Scaling,
+    pub(crate) layers: Vec<Layer>,
     /// The size of the bits.
-    pub bytes: usize,
+    pub(crate) bytes: usize,
 }
 
 impl Scaling {
-    pub fn options(self) -> u64 {
+    pub(crate) fn options(self) -> u64 {
         let unrounded = if self.is_rounded { 0 } else { UNROUNDED };
         WIDE_HASH | unrounded | if self.is_fixed { NONSCALING } else { 0 }
     }
@@ -32,7 +32,7 @@ impl Scaling {
 
 impl Header {
     /// Validates the numbers that precede the layers, and calls `layer` to read each of those.
-    pub fn read(
+    pub(crate) fn read(
         [items, count, options, expansion]: [u64; 4],
         mut layer: impl FnMut() -> Option<Fields>,
     ) -> Option<Self> {
@@ -46,7 +46,7 @@ impl Header {
         Some(Self { scaling, bytes: bytes_of(&layers).filter(|_| is_sum)?, layers })
     }
 
-    pub fn decode(mut rest: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(mut rest: &[u8]) -> Option<Self> {
         let mut next = |len: usize| {
             let bytes = rest.split_off(..len)?;
             Some(bytes.iter().rfold(0, |number, byte| number << 8 | u64::from(*byte)))
@@ -83,7 +83,7 @@ pub(super) fn encode(scaling: Scaling, layers: &[Layer]) -> Vec<u8> {
 }
 
 impl Filter {
-    pub fn header(&self) -> Vec<u8> {
+    pub(crate) fn header(&self) -> Vec<u8> {
         encode(self.scaling, &self.layers)
     }
 }

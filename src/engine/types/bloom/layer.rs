@@ -20,7 +20,7 @@ const COUNT_MAX: u64 = 1 << 48;
 pub(super) struct ItemHash(u64, u64);
 
 impl ItemHash {
-    pub fn of(item: &[u8]) -> Self {
+    pub(crate) fn of(item: &[u8]) -> Self {
         let first = murmur(item, MULTIPLIER);
         Self(first, murmur(item, first))
     }
@@ -29,19 +29,19 @@ impl ItemHash {
 /// A layer's numbers as Redis serializes them, which may be invalid.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(in crate::engine) struct Fields {
-    pub capacity: u64,
-    pub items: u64,
-    pub error_rate: f64,
-    pub bits_per_item: f64,
-    pub bits: u64,
-    pub hashes: u64,
+    pub(crate) capacity: u64,
+    pub(crate) items: u64,
+    pub(crate) error_rate: f64,
+    pub(crate) bits_per_item: f64,
+    pub(crate) bits: u64,
+    pub(crate) hashes: u64,
     /// Unless it is 0, only the first `1 << exponent` bits are used.
-    pub exponent: u64,
+    pub(crate) exponent: u64,
 }
 
 impl Fields {
     /// An empty layer. Old versions of RedisBloom round its size up to a power of two.
-    pub fn new(capacity: u64, error_rate: f64, is_rounded: bool) -> Self {
+    pub(crate) fn new(capacity: u64, error_rate: f64, is_rounded: bool) -> Self {
         let bits_per_item = -libm::log(error_rate) / LN_2_SQUARED;
         let needed = capacity as f64 * bits_per_item;
         let (mut bits, mut exponent, mut capacity) = ((needed as u64).max(1), 0, capacity);
@@ -56,7 +56,7 @@ impl Fields {
         Self { capacity, items: 0, error_rate, bits_per_item, bits, hashes, exponent }
     }
 
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.bits / 8
     }
 }
@@ -68,19 +68,19 @@ fn hashes_for(bits_per_item: f64) -> u64 {
 /// A validated layer.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Layer {
-    pub capacity: u64,
-    pub items: u64,
-    pub error_rate: f64,
+    pub(crate) capacity: u64,
+    pub(crate) items: u64,
+    pub(crate) error_rate: f64,
     bits_per_item: f64,
     /// The size has 40 bits, because the memory account has no room for a larger struct.
     bytes_low: u32,
     bytes_high: u8,
-    pub hashes: u16,
+    pub(crate) hashes: u16,
     exponent: u8,
 }
 
 impl Layer {
-    pub fn new(fields: Fields) -> Option<Self> {
+    pub(crate) fn new(fields: Fields) -> Option<Self> {
         let Fields { capacity, items, error_rate, bits_per_item, bits, hashes, exponent } = fields;
         let is_valid = (1..=COUNT_MAX).contains(&capacity)
             && items <= COUNT_MAX
@@ -103,25 +103,29 @@ impl Layer {
         })
     }
 
-    pub fn fields(&self) -> Fields {
+    pub(crate) fn fields(&self) -> Fields {
         let Self { capacity, items, error_rate, bits_per_item, .. } = *self;
         let (bits, hashes) = (8 * self.bytes() as u64, self.hashes.into());
         let exponent = self.exponent.into();
         Fields { capacity, items, error_rate, bits_per_item, bits, hashes, exponent }
     }
 
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         usize::from(self.bytes_high) << 32 | self.bytes_low as usize
     }
 
     /// How many more items it takes.
-    pub fn vacancies(&self) -> u64 {
+    pub(crate) fn vacancies(&self) -> u64 {
         self.capacity.saturating_sub(self.items)
     }
 
     /// The bits of an item, in a filter where this layer starts at byte `start`.
     #[inline]
-    pub fn probes(&self, start: usize, hash: ItemHash) -> impl Iterator<Item = usize> + use<> {
+    pub(crate) fn probes(
+        &self,
+        start: usize,
+        hash: ItemHash,
+    ) -> impl Iterator<Item = usize> + use<> {
         let bits = if self.exponent > 0 { 1 << self.exponent } else { 8 * self.bytes() as u64 };
         (0..u64::from(self.hashes)).map(move |round| {
             let bit = hash.0.wrapping_add(round.wrapping_mul(hash.1)) % bits;

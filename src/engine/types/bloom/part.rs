@@ -15,19 +15,19 @@ use crate::engine::base::rdb::{Input, Result, Writer, module};
 use crate::engine::types::data_type::DataType;
 
 pub(in crate::engine) struct FilterPart<'a> {
-    pub layer: Fields,
+    pub(crate) layer: Fields,
     /// The end of the layer. If they are all of it, the layer is new.
-    pub bytes: Cow<'a, [u8]>,
+    pub(crate) bytes: Cow<'a, [u8]>,
 }
 
 impl<'a> FilterPart<'a> {
     /// Whether the module values with this id can be split.
-    pub fn splits(id: u64) -> bool {
+    pub(crate) fn splits(id: u64) -> bool {
         id == module::id(Bloom::NAME, RDB_VERSION)
     }
 
     /// The body of a payload. Only the first part has `scaling`: the options and the expansion.
-    pub fn encode(&self, scaling: Option<[u64; 2]>) -> Vec<u8> {
+    pub(crate) fn encode(&self, scaling: Option<[u64; 2]>) -> Vec<u8> {
         let mut out = Writer::default();
         if let Some([options, expansion]) = scaling {
             out.begin_module(Bloom::NAME, RDB_VERSION);

@@ -58,18 +58,18 @@ struct Shared<T> {
 
 impl<T> Chunk<T> {
     #[inline]
-    pub const fn new(content: T) -> Self {
+    pub(crate) const fn new(content: T) -> Self {
         Self(State::Owned(content))
     }
 
     /// Whether a write would have to copy the content.
     #[inline]
-    pub fn is_shared(&self) -> bool {
+    pub(crate) fn is_shared(&self) -> bool {
         matches!(&self.0, State::Shared(handle) if Arc::strong_count(&handle.shared) > 1)
     }
 
     /// Charges the snapshot for memory that the live value allocates in order to avoid a copy.
-    pub fn charge(&self, bytes: usize) {
+    pub(crate) fn charge(&self, bytes: usize) {
         if let State::Shared(handle) = &self.0 {
             handle.charge(bytes);
         }
@@ -79,7 +79,7 @@ impl<T> Chunk<T> {
 impl<T: Clone + Default> Chunk<T> {
     /// The content, which is copied first if a snapshot shares it.
     #[inline(always)]
-    pub fn make_mut(&mut self) -> &mut T {
+    pub(crate) fn make_mut(&mut self) -> &mut T {
         match self {
             Self(State::Owned(content)) => content,
             shared => shared.make_owned(),
@@ -89,11 +89,11 @@ impl<T: Clone + Default> Chunk<T> {
     /// The content, unless it is shared. For changes that are not worth a copy: defragmenting, or
     /// releasing spare capacity.
     #[inline]
-    pub fn get_mut(&mut self) -> Option<&mut T> {
+    pub(crate) fn get_mut(&mut self) -> Option<&mut T> {
         (!self.is_shared()).then(|| self.make_mut())
     }
 
-    pub fn into_inner(mut self) -> T {
+    pub(crate) fn into_inner(mut self) -> T {
         mem::take(self.make_mut())
     }
 
@@ -112,7 +112,7 @@ impl<T: Clone + Default> Chunk<T> {
     }
 
     /// The snapshot's handle to the same content.
-    pub fn share(&mut self, sharing: &mut Sharing<'_>, heap_bytes: HeapBytes<T>) -> Self {
+    pub(crate) fn share(&mut self, sharing: &mut Sharing<'_>, heap_bytes: HeapBytes<T>) -> Self {
         if !self.is_shared() {
             let content = mem::take(self.make_mut());
             let retained = Arc::downgrade(sharing.retained);
@@ -197,21 +197,21 @@ pub(crate) struct Sharing<'a> {
 }
 
 impl<'a> Sharing<'a> {
-    pub fn new(retained: &'a Arc<Retained>) -> Self {
+    pub(crate) fn new(retained: &'a Arc<Retained>) -> Self {
         Self { retained, copied_bytes: 0 }
     }
 
     /// Records memory that is allocated for the snapshot's value, such as a directory.
-    pub fn copied(&mut self, bytes: usize) {
+    pub(crate) fn copied(&mut self, bytes: usize) {
         self.copied_bytes += bytes;
     }
 
     /// Whether the limit has room for a directory of this size.
-    pub fn admits(&self, bytes: usize) -> bool {
+    pub(crate) fn admits(&self, bytes: usize) -> bool {
         self.retained.bytes() + self.copied_bytes + bytes <= self.retained.bytes_max()
     }
 
-    pub fn copied_bytes(&self) -> usize {
+    pub(crate) fn copied_bytes(&self) -> usize {
         self.copied_bytes
     }
 
@@ -239,30 +239,30 @@ pub(crate) struct Retained {
 }
 
 impl Retained {
-    pub fn unlimited() -> Arc<Self> {
+    pub(crate) fn unlimited() -> Arc<Self> {
         let (bytes, is_aborted, values) = Default::default();
         Arc::new(Self { bytes, bytes_max: usize::MAX.into(), is_aborted, values })
     }
 
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes.load(Relaxed)
     }
 
-    pub fn bytes_max(&self) -> usize {
+    pub(crate) fn bytes_max(&self) -> usize {
         self.bytes_max.load(Relaxed)
     }
 
-    pub fn set_bytes_max(&self, bytes: usize) {
+    pub(crate) fn set_bytes_max(&self, bytes: usize) {
         self.bytes_max.store(bytes, Relaxed);
     }
 
     /// Whether a charge has been refused, so that the snapshot can never complete.
-    pub fn is_aborted(&self) -> bool {
+    pub(crate) fn is_aborted(&self) -> bool {
         self.is_aborted.load(Relaxed)
     }
 
     /// Adds `bytes` if the limit allows it. Otherwise aborts the snapshot and returns false.
-    pub fn charge(&self, bytes: usize) -> bool {
+    pub(crate) fn charge(&self, bytes: usize) -> bool {
         if self.is_aborted() || bytes > self.bytes_max().saturating_sub(self.bytes()) {
             self.is_aborted.store(true, Relaxed);
             let values = mem::take(&mut *self.values());
@@ -273,13 +273,13 @@ impl Retained {
         true
     }
 
-    pub fn release(&self, bytes: usize) {
+    pub(crate) fn release(&self, bytes: usize) {
         self.bytes.fetch_sub(bytes, Relaxed);
     }
 
     /// The snapshot's values, by a number that it chooses. Precondition: no live value changes
     /// while they are borrowed.
-    pub fn values(&self) -> MutexGuard<'_, BTreeMap<u64, Value>> {
+    pub(crate) fn values(&self) -> MutexGuard<'_, BTreeMap<u64, Value>> {
         self.values.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -20,24 +20,24 @@ const _: () = assert!(size_of::<Page<Box<[u8]>>>() <= HANDLE_BYTES);
 pub(crate) struct ChunkedBytes<B: Buffer>(SmallVec<[Page<B>; 1]>);
 
 impl<B: Buffer> ChunkedBytes<B> {
-    pub const PAGE_BYTES: usize = B::BYTES;
+    pub(crate) const PAGE_BYTES: usize = B::BYTES;
 
     /// Precondition: all pages but the last are full, and none is empty.
-    pub fn from_pages(pages: impl Iterator<Item = B>) -> Self {
+    pub(crate) fn from_pages(pages: impl Iterator<Item = B>) -> Self {
         Self(Vec::from_iter(pages.map(|page| Page::Plain(Chunk::new(page)))).into())
     }
 
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.0.last().map_or(0, |last| (self.0.len() - 1) * B::BYTES + last.len())
     }
 
-    pub fn chunk_count(&self) -> usize {
+    pub(crate) fn chunk_count(&self) -> usize {
         self.0.len()
     }
 
     /// The heap bytes of an array of this length.
-    pub fn footprint(len: usize) -> usize {
+    pub(crate) fn footprint(len: usize) -> usize {
         let directory = match len.div_ceil(B::BYTES) {
             0 | 1 => 0,
             pages => allocated(pages * HANDLE_BYTES),
@@ -47,18 +47,18 @@ impl<B: Buffer> ChunkedBytes<B> {
 
     /// Bit 0 is the least significant bit of the first byte.
     #[inline]
-    pub fn bit(&self, bit: usize) -> bool {
+    pub(crate) fn bit(&self, bit: usize) -> bool {
         self.0[bit / 8 / B::BYTES].get(bit / 8 % B::BYTES) >> (bit % 8) & 1 == 1
     }
 
     #[inline]
-    pub fn flip(&mut self, bit: usize) {
+    pub(crate) fn flip(&mut self, bit: usize) {
         let (page, offset) = (&mut self.0[bit / 8 / B::BYTES], bit / 8 % B::BYTES);
         page.write(offset, &[page.get(offset) ^ 1 << (bit % 8)]);
     }
 
     /// Truncates the array, or pads it with zeros.
-    pub fn resize(&mut self, len: usize) {
+    pub(crate) fn resize(&mut self, len: usize) {
         let count = len.div_ceil(B::BYTES);
         let first_changed = self.0.len().min(count).saturating_sub(1);
         self.0.reserve_exact(count.saturating_sub(self.0.len()));
@@ -72,13 +72,13 @@ impl<B: Buffer> ChunkedBytes<B> {
         }
     }
 
-    pub fn append(&mut self, bytes: &[u8]) {
+    pub(crate) fn append(&mut self, bytes: &[u8]) {
         let start = self.len();
         self.resize(start + bytes.len());
         self.overwrite(start, bytes);
     }
 
-    pub fn overwrite(&mut self, start: usize, mut bytes: &[u8]) {
+    pub(crate) fn overwrite(&mut self, start: usize, mut bytes: &[u8]) {
         for (page, range) in Self::split(start..start + bytes.len()) {
             let (piece, rest) = bytes.split_at(range.len());
             self.0[page].write(range.start, piece);
@@ -87,44 +87,44 @@ impl<B: Buffer> ChunkedBytes<B> {
     }
 
     /// The bytes of a range, in one piece for each page.
-    pub fn pieces(&self, range: Range<usize>) -> impl Iterator<Item = Cow<'_, [u8]>> {
+    pub(crate) fn pieces(&self, range: Range<usize>) -> impl Iterator<Item = Cow<'_, [u8]>> {
         Self::split(range).map(|(page, range)| self.0[page].read(range))
     }
 
-    pub fn copy(&self, range: Range<usize>) -> Vec<u8> {
+    pub(crate) fn copy(&self, range: Range<usize>) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(range.len());
         self.pieces(range).for_each(|piece| bytes.extend_from_slice(&piece));
         bytes
     }
 
     /// Frees each page as soon as it has been copied.
-    pub fn into_vec(self) -> Vec<u8> {
+    pub(crate) fn into_vec(self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(self.len());
         self.0.into_iter().for_each(|page| bytes.extend_from_slice(&page.read(0..page.len())));
         bytes
     }
 
     /// A clone of each buffer, and how many of their bytes have to be copied to apply patches.
-    pub fn buffers(&self) -> (impl Iterator<Item = B>, usize) {
+    pub(crate) fn buffers(&self) -> (impl Iterator<Item = B>, usize) {
         let patched = self.0.iter().filter(|page| matches!(page, Page::Patched(_)));
         (self.0.iter().map(|page| B::clone(page.clone().base())), patched.map(Page::len).sum())
     }
 
-    pub fn share(&mut self, sharing: &mut Sharing<'_>) -> Self {
+    pub(crate) fn share(&mut self, sharing: &mut Sharing<'_>) -> Self {
         let chunks = self.0.iter_mut().map(Page::merge);
         let shared: Vec<_> = sharing.chunks(chunks, |it| allocated(it.bytes().len()));
         Self(shared.into_iter().map(Page::Plain).collect())
     }
 
     /// Drops the pages that end before `offset`. The last one stays, since it gives the length.
-    pub fn release_before(&mut self, offset: usize) {
+    pub(crate) fn release_before(&mut self, offset: usize) {
         let count = (offset / B::BYTES).min(self.0.len().saturating_sub(1));
         let earlier = self.0[..count].iter_mut().rev();
         earlier.take_while(|page| page.len() > 0).for_each(|page| *page = Page::default());
     }
 
     /// Also applies the patches of pages that are no longer shared.
-    pub fn defragment(&mut self, cursor: &mut usize, defrag: &mut Defrag<'_>) -> bool {
+    pub(crate) fn defragment(&mut self, cursor: &mut usize, defrag: &mut Defrag<'_>) -> bool {
         defrag.walk(cursor, self.0.len(), |defrag, index| {
             if !self.0[index].base().is_shared() {
                 self.0[index].merge().make_mut().defragment(defrag);

@@ -20,26 +20,26 @@ pub(crate) struct Column<T, const N: usize> {
 
 impl<T: Clone, const N: usize> Column<T, N> {
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &T> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
         self.chunks.iter().flat_map(|chunk| chunk.iter())
     }
 
     /// Frees each chunk after its last item.
-    pub fn into_items(self) -> impl Iterator<Item = T> {
+    pub(crate) fn into_items(self) -> impl Iterator<Item = T> {
         self.chunks.into_iter().flat_map(Chunk::into_inner)
     }
 
     #[inline]
-    pub fn at_mut(&mut self, index: usize) -> &mut T {
+    pub(crate) fn at_mut(&mut self, index: usize) -> &mut T {
         &mut self.chunks[index / N].make_mut()[index % N]
     }
 
     #[inline]
-    pub fn push(&mut self, item: T) {
+    pub(crate) fn push(&mut self, item: T) {
         if self.len.is_multiple_of(N) {
             let capacity = if self.chunks.len() < LEAN_CHUNKS_MAX { 0 } else { N };
             self.chunks.make_room(1);
@@ -53,7 +53,7 @@ impl<T: Clone, const N: usize> Column<T, N> {
 
     /// Precondition: there is an item.
     #[inline]
-    pub fn pop(&mut self) -> T {
+    pub(crate) fn pop(&mut self) -> T {
         self.len -= 1;
         let last = self.chunks[self.len / N].make_mut();
         let item = last.pop().expect("invariant: no chunk is empty");
@@ -66,13 +66,13 @@ impl<T: Clone, const N: usize> Column<T, N> {
         item
     }
 
-    pub fn chunk_count(&self) -> usize {
+    pub(crate) fn chunk_count(&self) -> usize {
         self.chunks.len()
     }
 
     /// Relocates a chunk, and the directory with the first one. Returns its items, or none if it is
     /// shared.
-    pub fn defragment(&mut self, chunk: usize, defrag: &mut Defrag<'_>) -> &mut [T] {
+    pub(crate) fn defragment(&mut self, chunk: usize, defrag: &mut Defrag<'_>) -> &mut [T] {
         if chunk == 0 {
             defrag.vec(&mut self.chunks);
         }
@@ -82,7 +82,7 @@ impl<T: Clone, const N: usize> Column<T, N> {
     }
 
     /// A snapshot's column, of the chunks that `share` returns.
-    pub fn share(
+    pub(crate) fn share(
         &mut self,
         sharing: &mut Sharing<'_>,
         share: impl Fn(&mut Chunk<Vec<T>>, &mut Sharing<'_>) -> Chunk<Vec<T>>,
@@ -94,7 +94,7 @@ impl<T: Clone, const N: usize> Column<T, N> {
 
     /// Drops the chunks of a snapshot's column that end before `index`. Only later items can then
     /// be read.
-    pub fn release_before(&mut self, index: usize) {
+    pub(crate) fn release_before(&mut self, index: usize) {
         let earlier = self.chunks.iter_mut().take(index / N).rev();
         earlier.take_while(|chunk| !chunk.is_empty()).for_each(|chunk| *chunk = Chunk::default());
     }

@@ -12,7 +12,7 @@ const INITIAL_BYTES_PER_SLOT: usize = 8;
 
 /// It has about four slots for each element that it may hold.
 pub(crate) struct Draft<const SLOTS: usize = { 4 * COMPACT_LEN_MAX }> {
-    pub bytes: Vec<u8>,
+    pub(crate) bytes: Vec<u8>,
     len: usize,
     /// The offsets of the elements by the hash of their names, with linear probing. 0 is empty.
     offsets: [u16; SLOTS],
@@ -21,26 +21,26 @@ pub(crate) struct Draft<const SLOTS: usize = { 4 * COMPACT_LEN_MAX }> {
 impl<const SLOTS: usize> Draft<SLOTS> {
     /// Starts with room for a header. Precondition: it has at least one byte.
     #[inline]
-    pub fn new(header_bytes: usize) -> Self {
+    pub(crate) fn new(header_bytes: usize) -> Self {
         let mut bytes = Vec::with_capacity(SLOTS * INITIAL_BYTES_PER_SLOT);
         bytes.resize(header_bytes, 0);
         Self { bytes, len: 0, offsets: [0; SLOTS] }
     }
 
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len
     }
 
     /// Returns whether a name is new. If so, the caller must append its element. `name_at` reads
     /// the name of the element at an offset. Precondition: the element fits the compact encoding.
     #[inline]
-    pub fn admit(&mut self, name: &[u8], name_at: impl Fn(&[u8], usize) -> &[u8]) -> bool {
+    pub(crate) fn admit(&mut self, name: &[u8], name_at: impl Fn(&[u8], usize) -> &[u8]) -> bool {
         self.admit_hashed(name, hash_of(name), name_at)
     }
 
     #[inline(always)]
-    pub fn admit_hashed(
+    pub(crate) fn admit_hashed(
         &mut self,
         name: &[u8],
         hash: u32,

@@ -42,7 +42,7 @@ pub(crate) struct Indexed<T> {
 impl<T: Named> Indexed<T> {
     /// The heap bytes, excluding what the items own.
     #[inline]
-    pub fn footprint(&self) -> usize {
+    pub(crate) fn footprint(&self) -> usize {
         let len = self.items.len();
         let in_last = len % CHUNK_LEN * size_of::<T>();
         let spare = allocated(in_last) - in_last;
@@ -52,18 +52,18 @@ impl<T: Named> Indexed<T> {
 
     /// The position of the item with this name and hash.
     #[inline]
-    pub fn find(&self, name: &[u8], hash: u32) -> Option<usize> {
+    pub(crate) fn find(&self, name: &[u8], hash: u32) -> Option<usize> {
         self.positions.search(hash).find(|index| self.items[*index].is(name, hash))
     }
 
     /// Precondition: the caller does not change the item's name.
     #[inline]
-    pub fn at_mut(&mut self, index: usize) -> &mut T {
+    pub(crate) fn at_mut(&mut self, index: usize) -> &mut T {
         self.items.at_mut(index)
     }
 
     /// Precondition: no item has the same name.
-    pub fn push(&mut self, item: T) {
+    pub(crate) fn push(&mut self, item: T) {
         let hash = item.hash();
         self.positions.push(self.positions.search(hash).vacancy(), hash, self.items.len());
         self.items.push(item);
@@ -71,7 +71,7 @@ impl<T: Named> Indexed<T> {
     }
 
     /// Removes an item and moves the last one into its place.
-    pub fn swap_remove(&mut self, index: usize) -> T {
+    pub(crate) fn swap_remove(&mut self, index: usize) -> T {
         let (mut item, len) = (self.items.pop(), self.items.len());
         if index != len {
             self.positions.renumber(item.hash(), len, index);
@@ -82,7 +82,7 @@ impl<T: Named> Indexed<T> {
         item
     }
 
-    pub fn swap(&mut self, first: usize, second: usize) {
+    pub(crate) fn swap(&mut self, first: usize, second: usize) {
         self.positions.renumber(self.items[first].hash(), first, second);
         self.positions.renumber(self.items[second].hash(), second, first);
         let item = self.items[first].clone();
@@ -90,18 +90,18 @@ impl<T: Named> Indexed<T> {
     }
 
     /// Keeps the items for which `keep` returns true. It is called with each in order.
-    pub fn retain(&mut self, keep: impl FnMut(&T) -> bool) {
+    pub(crate) fn retain(&mut self, keep: impl FnMut(&T) -> bool) {
         let items = mem::take(self).items;
         items.into_items().filter(keep).for_each(|item| self.push(item));
     }
 
     /// The number of chunks of the items and of the index.
-    pub fn chunk_count(&self) -> usize {
+    pub(crate) fn chunk_count(&self) -> usize {
         self.items.chunk_count() + self.positions.chunk_count()
     }
 
     /// Relocates a chunk. Returns its items, so that the caller can relocate what they own.
-    pub fn defragment(&mut self, chunk: usize, defrag: &mut Defrag<'_>) -> &mut [T] {
+    pub(crate) fn defragment(&mut self, chunk: usize, defrag: &mut Defrag<'_>) -> &mut [T] {
         let Some(segment) = chunk.checked_sub(self.items.chunk_count()) else {
             return self.items.defragment(chunk, defrag);
         };
@@ -110,7 +110,7 @@ impl<T: Named> Indexed<T> {
     }
 
     /// A snapshot's copy, which has no index and therefore finds nothing.
-    pub fn share(&mut self, sharing: &mut Sharing<'_>) -> Self {
+    pub(crate) fn share(&mut self, sharing: &mut Sharing<'_>) -> Self {
         let items = self.items.share(sharing, |chunk, sharing| {
             chunk.share(sharing, |items| chunk_bytes(items, T::footprint))
         });
@@ -118,7 +118,7 @@ impl<T: Named> Indexed<T> {
     }
 
     /// See [`Column::release_before`].
-    pub fn release_before(&mut self, index: usize) {
+    pub(crate) fn release_before(&mut self, index: usize) {
         self.items.release_before(index);
     }
 }

@@ -50,7 +50,7 @@ pub(crate) struct MemberProbes<'a>(SmallVec<[Probe<'a>; RUN]>);
 
 impl<'a> MemberProbes<'a> {
     #[inline]
-    pub fn add(&mut self, index: &'a dyn MemberIndex, member: &[u8]) {
+    pub(crate) fn add(&mut self, index: &'a dyn MemberIndex, member: &[u8]) {
         if self.0.len() == RUN {
             self.flush();
         }
@@ -59,7 +59,7 @@ impl<'a> MemberProbes<'a> {
     }
 
     /// Prefetches the members that have been added since the last call.
-    pub fn flush(&mut self) {
+    pub(crate) fn flush(&mut self) {
         if self.0.is_empty() {
             return;
         }
@@ -86,7 +86,7 @@ pub(crate) struct Lookahead(usize);
 impl Lookahead {
     /// Call before each item, with the addresses of all remaining ones.
     #[inline(always)]
-    pub fn step<T, I: Iterator<Item = *const T>>(&mut self, rest: impl FnOnce() -> I) {
+    pub(crate) fn step<T, I: Iterator<Item = *const T>>(&mut self, rest: impl FnOnce() -> I) {
         if self.0 == 0 {
             self.0 = RUN;
             rest().take(RUN).for_each(prefetch);

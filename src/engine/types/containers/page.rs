@@ -97,7 +97,7 @@ type Patch = (u16, u8);
 impl<B: Buffer> Page<B> {
     /// The content without the patches.
     #[inline]
-    pub fn base(&self) -> &Chunk<B> {
+    pub(crate) fn base(&self) -> &Chunk<B> {
         match self {
             Self::Plain(chunk) => chunk,
             Self::Patched(patched) => &patched.base,
@@ -105,7 +105,7 @@ impl<B: Buffer> Page<B> {
     }
 
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.base().bytes().len()
     }
 
@@ -116,14 +116,14 @@ impl<B: Buffer> Page<B> {
     }
 
     #[inline]
-    pub fn get(&self, offset: usize) -> u8 {
+    pub(crate) fn get(&self, offset: usize) -> u8 {
         match self {
             Self::Plain(chunk) => chunk.bytes()[offset],
             Self::Patched(_) => self.read(offset..offset + 1)[0],
         }
     }
 
-    pub fn read(&self, Range { start, end }: Range<usize>) -> Cow<'_, [u8]> {
+    pub(crate) fn read(&self, Range { start, end }: Range<usize>) -> Cow<'_, [u8]> {
         let mut bytes = Cow::from(&self.base().bytes()[start..end]);
         for &(offset, byte) in self.patches(start).iter().take_while(|it| usize::from(it.0) < end) {
             bytes.to_mut()[usize::from(offset) - start] = byte;
@@ -132,7 +132,7 @@ impl<B: Buffer> Page<B> {
     }
 
     #[inline]
-    pub fn write(&mut self, offset: usize, bytes: &[u8]) {
+    pub(crate) fn write(&mut self, offset: usize, bytes: &[u8]) {
         if !(self.base().is_shared() && self.try_patch(offset, bytes)) {
             self.merge().make_mut().bytes_mut()[offset..][..bytes.len()].copy_from_slice(bytes);
         }
@@ -160,7 +160,7 @@ impl<B: Buffer> Page<B> {
 
     /// The chunk, with any patches applied.
     #[inline]
-    pub fn merge(&mut self) -> &mut Chunk<B> {
+    pub(crate) fn merge(&mut self) -> &mut Chunk<B> {
         if let Self::Patched(patched) = self {
             *self = Self::with_patches(mem::take(&mut patched.base), &patched.patches);
         }

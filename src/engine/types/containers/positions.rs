@@ -46,7 +46,7 @@ pub(crate) struct Bucket<'a>(&'a [u64]);
 impl Bucket<'_> {
     /// The first position with that hash.
     #[inline]
-    pub fn position(&self, hash: u32) -> Option<usize> {
+    pub(crate) fn position(&self, hash: u32) -> Option<usize> {
         let lowest = slot_of(hash, 0);
         let position = self.0.iter().find(|slot| **slot >= lowest)? ^ lowest;
         (position < u32::MAX.into()).then_some(position as usize)
@@ -183,7 +183,7 @@ pub(crate) struct Search<'a> {
 
 impl Search<'_> {
     #[inline(always)]
-    pub fn vacancy(mut self) -> Vacancy {
+    pub(crate) fn vacancy(mut self) -> Vacancy {
         while self.next().is_some() {}
         self.next
     }
@@ -214,7 +214,7 @@ impl Positions {
 
     /// The positions that have this hash.
     #[inline(always)]
-    pub fn search(&self, hash: u32) -> Search<'_> {
+    pub(crate) fn search(&self, hash: u32) -> Search<'_> {
         let (segment, lowest) = (self.number(hash), slot_of(hash, 0));
         let (slots, index) = match self.segments.get(segment) {
             Some(segment) => (&*segment.slots, segment.seek(lowest)),
@@ -224,7 +224,7 @@ impl Positions {
     }
 
     #[inline]
-    pub fn prefetch(&self, hash: u32) -> Bucket<'_> {
+    pub(crate) fn prefetch(&self, hash: u32) -> Bucket<'_> {
         let Some(segment) = self.segments.get(self.number(hash)) else { return Bucket::default() };
         let Segment { slots, homes, .. } = &**segment;
         let slots = &slots[home_of(slot_of(hash, 0), *homes)..];
@@ -235,7 +235,7 @@ impl Positions {
 
     /// Adds the position after all others.
     #[inline(always)]
-    pub fn push(&mut self, vacancy: Vacancy, hash: u32, position: usize) {
+    pub(crate) fn push(&mut self, vacancy: Vacancy, hash: u32, position: usize) {
         assert!(position < u32::MAX as usize, "invariant: memory ends before");
         if self.segments.is_empty() {
             self.split();
@@ -248,7 +248,7 @@ impl Positions {
 
     /// Removes a position, which leaves `len` others.
     #[inline]
-    pub fn remove(&mut self, hash: u32, position: usize, len: usize) {
+    pub(crate) fn remove(&mut self, hash: u32, position: usize, len: usize) {
         self.segment_mut(hash).remove(slot_of(hash, position));
         if len < (self.segments.len() - 1) * SEGMENT_LEN / 2 {
             self.merge();
@@ -256,7 +256,7 @@ impl Positions {
     }
 
     #[inline]
-    pub fn renumber(&mut self, hash: u32, old: usize, new: usize) {
+    pub(crate) fn renumber(&mut self, hash: u32, old: usize, new: usize) {
         self.segment_mut(hash).replace(slot_of(hash, old), slot_of(hash, new));
     }
 
@@ -292,12 +292,12 @@ impl Positions {
         *target = Segment::new(&used);
     }
 
-    pub fn chunk_count(&self) -> usize {
+    pub(crate) fn chunk_count(&self) -> usize {
         self.segments.len()
     }
 
     /// Relocates a segment, and the directory with the first one.
-    pub fn defragment(&mut self, segment: usize, defrag: &mut Defrag<'_>) {
+    pub(crate) fn defragment(&mut self, segment: usize, defrag: &mut Defrag<'_>) {
         if segment == 0 {
             defrag.vec(&mut self.segments);
         }
@@ -306,7 +306,7 @@ impl Positions {
         }
     }
 
-    pub fn share(&mut self, sharing: &mut Sharing<'_>) -> Self {
+    pub(crate) fn share(&mut self, sharing: &mut Sharing<'_>) -> Self {
         Self { segments: sharing.chunks(&mut self.segments, |it| size_of_val(&*it.slots)) }
     }
 }

@@ -12,7 +12,7 @@ const STEP_BYTES: usize = 96;
 type Step<T> = Box<dyn FnOnce(&mut T) + Send + Sync>;
 
 /// Steps that undo changes to a `T`. The log is not part of the state, and a clone of it is off.
-pub struct UndoLog<T>(Option<Box<Steps<T>>>);
+pub(crate) struct UndoLog<T>(Option<Box<Steps<T>>>);
 
 struct Steps<T> {
     steps: Vec<Step<T>>,
@@ -20,25 +20,25 @@ struct Steps<T> {
 }
 
 impl<T: 'static> UndoLog<T> {
-    pub fn on() -> Self {
+    pub(crate) fn on() -> Self {
         Self(Some(Box::new(Steps { steps: Vec::new(), bytes: 0 })))
     }
 
     #[inline]
-    pub fn is_on(&self) -> bool {
+    pub(crate) fn is_on(&self) -> bool {
         self.0.is_some()
     }
 
     /// Records a step that keeps `bytes` of data, if the log is on.
     #[inline]
-    pub fn note(&mut self, bytes: usize, step: impl FnOnce(&mut T) + Send + Sync + 'static) {
+    pub(crate) fn note(&mut self, bytes: usize, step: impl FnOnce(&mut T) + Send + Sync + 'static) {
         if let Some(steps) = &mut self.0 {
             steps.push(bytes, Box::new(step));
         }
     }
 
     /// Takes over the steps of a part of `T`, and turns that part's log off.
-    pub fn adopt<P: 'static>(
+    pub(crate) fn adopt<P: 'static>(
         &mut self,
         of_part: &mut UndoLog<P>,
         part: impl FnOnce(&mut T) -> Option<&mut P> + Send + Sync + 'static,
@@ -59,13 +59,13 @@ impl<T: 'static> UndoLog<T> {
     }
 
     /// The approximate memory used by the steps.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.0.as_ref().map_or(0, |steps| steps.bytes)
     }
 
     /// Undoes all steps. Precondition: `value` is as it was after the last step, and its own undo
     /// log is off.
-    pub fn walk_back(self, value: &mut T) {
+    pub(crate) fn walk_back(self, value: &mut T) {
         self.0.into_iter().flat_map(|it| it.steps).rev().for_each(|step| step(value));
     }
 }

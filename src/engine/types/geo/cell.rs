@@ -5,24 +5,24 @@ use std::ops::Bound;
 use super::{Area, Bounds, LATITUDE_MAX, LONGITUDE_MAX, Point};
 
 /// Latitude and longitude have this many bits each in a score.
-pub const STEPS_MAX: u32 = 26;
+pub(crate) const STEPS_MAX: u32 = 26;
 
 /// Half the length of the equator in Web Mercator, in metres.
 const WORLD_RADIUS_METRES: f64 = 20_037_726.37;
 
 /// One cell of a grid with 2^steps rows and 2^steps columns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Cell {
+pub(crate) struct Cell {
     /// The row in the even bits, and the column in the odd bits.
     bits: u64,
     steps: u32,
 }
 
 /// The ends of a range of scores.
-pub type ScoreRange = (Bound<f64>, Bound<f64>);
+pub(crate) type ScoreRange = (Bound<f64>, Bound<f64>);
 
 /// The interleaved bits of a point's cell, for latitudes within ±`latitude_max`.
-pub fn interleaved(point: Point, latitude_max: f64, steps: u32) -> u64 {
+pub(crate) fn interleaved(point: Point, latitude_max: f64, steps: u32) -> u64 {
     let index = |degrees: f64, max: f64| ((degrees + max) / (max + max) * scale(steps)) as u32;
     let row = spread(index(point.latitude, latitude_max));
     row | spread(index(point.longitude, LONGITUDE_MAX)) << 1
@@ -63,20 +63,20 @@ fn gather(bits: u64) -> u32 {
 }
 
 impl Cell {
-    pub fn new(bits: u64, steps: u32) -> Self {
+    pub(crate) fn new(bits: u64, steps: u32) -> Self {
         Self { bits, steps }
     }
 
-    pub fn around(point: Point, steps: u32) -> Self {
+    pub(crate) fn around(point: Point, steps: u32) -> Self {
         Self::new(interleaved(point, LATITUDE_MAX, steps), steps)
     }
 
-    pub fn bits(self) -> u64 {
+    pub(crate) fn bits(self) -> u64 {
         self.bits
     }
 
     /// The west, south, east and north edges, in degrees.
-    pub fn edges(self) -> [f64; 4] {
+    pub(crate) fn edges(self) -> [f64; 4] {
         let edge = |index: f64, max: f64| -max + index / scale(self.steps) * (max + max);
         let (row, column) = (f64::from(gather(self.bits)), f64::from(gather(self.bits >> 1)));
         [
@@ -88,7 +88,7 @@ impl Cell {
     }
 
     /// The score range of the points in this cell.
-    pub fn scores(self) -> ScoreRange {
+    pub(crate) fn scores(self) -> ScoreRange {
         let shift = (STEPS_MAX - self.steps) * 2;
         let score = |bits: u64| (bits << shift) as f64;
         (Bound::Included(score(self.bits)), Bound::Excluded(score(self.bits + 1)))
@@ -118,14 +118,18 @@ impl Cell {
 }
 
 /// The cells that an area overlaps, without consecutive duplicates.
-pub fn cover(area: &Area) -> impl Iterator<Item = Cell> {
+pub(crate) fn cover(area: &Area) -> impl Iterator<Item = Cell> {
     let bounds = area.bounds();
     block(middle(area.center, area.radius(), bounds), bounds)
 }
 
 /// The cells that overlap `bounds`, which must be within the map. They are those of a circle with
 /// this centre and radius, unless these would leave a part out.
-pub fn cover_bounds(center: Point, radius: f64, bounds: Bounds) -> impl Iterator<Item = Cell> {
+pub(crate) fn cover_bounds(
+    center: Point,
+    radius: f64,
+    bounds: Bounds,
+) -> impl Iterator<Item = Cell> {
     // The east and north edges of the map belong to no cell.
     let center = Point {
         longitude: center.longitude.min(LONGITUDE_MAX - 1e-9),

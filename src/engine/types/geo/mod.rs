@@ -13,7 +13,7 @@ mod polygon;
 mod tests;
 
 use cell::Cell;
-pub use cell::ScoreRange;
+pub(crate) use cell::ScoreRange;
 pub(in crate::engine) use polygon::Polygon;
 
 const LONGITUDE_MAX: f64 = 180.0;
@@ -24,14 +24,14 @@ const EARTH_RADIUS_METRES: f64 = 6_372_797.560_856;
 
 /// A position, in degrees.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Point {
-    pub longitude: f64,
-    pub latitude: f64,
+pub(crate) struct Point {
+    pub(crate) longitude: f64,
+    pub(crate) latitude: f64,
 }
 
 /// A shape around a centre point.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Shape {
+pub(crate) enum Shape {
     /// Radius in metres.
     Circle(f64),
     /// Width and height in metres.
@@ -40,9 +40,9 @@ pub enum Shape {
 
 /// The area of a search.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Area {
-    pub center: Point,
-    pub shape: Shape,
+pub(crate) struct Area {
+    pub(crate) center: Point,
+    pub(crate) shape: Shape,
 }
 
 /// An area's bounding box in degrees. It may exceed the valid coordinate range.
@@ -56,18 +56,18 @@ struct Bounds {
 
 impl Point {
     /// Returns `None` if the position is outside the range that scores can encode.
-    pub fn new(longitude: f64, latitude: f64) -> Option<Self> {
+    pub(crate) fn new(longitude: f64, latitude: f64) -> Option<Self> {
         let is_valid = longitude.abs() <= LONGITUDE_MAX && latitude.abs() <= LATITUDE_MAX;
         is_valid.then_some(Self { longitude, latitude })
     }
 
     /// The 52-bit score, which a double represents exactly.
-    pub fn score(self) -> f64 {
+    pub(crate) fn score(self) -> f64 {
         Cell::around(self, cell::STEPS_MAX).bits() as f64
     }
 
     /// The centre of the cell with this score.
-    pub fn of_score(score: f64) -> Self {
+    pub(crate) fn of_score(score: f64) -> Self {
         // An invalid score still maps to some point. Negative ones are converted as in C.
         let bits = if score < 0.0 { score as i64 as u64 } else { score as u64 };
         let [west, south, east, north] = Cell::new(bits, cell::STEPS_MAX).edges();
@@ -78,7 +78,7 @@ impl Point {
     }
 
     /// The great-circle distance in metres.
-    pub fn distance(self, other: Self) -> f64 {
+    pub(crate) fn distance(self, other: Self) -> f64 {
         let longitudes = other.longitude.to_radians_exactly() - self.longitude.to_radians_exactly();
         let across = libm::sin(longitudes / 2.0);
         if across == 0.0 {
@@ -98,7 +98,7 @@ impl Point {
 
     /// The standard base-32 geohash, over the full latitude range. The score has enough bits for 10
     /// of the 11 characters, so the last is always `0`.
-    pub fn geohash(self) -> [u8; 11] {
+    pub(crate) fn geohash(self) -> [u8; 11] {
         const ALPHABET: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
         let bits = cell::interleaved(self, 90.0, cell::STEPS_MAX);
         let mut text = [ALPHABET[0]; 11];
@@ -129,7 +129,7 @@ impl Radians for f64 {
 
 impl Area {
     /// The distance of a point from the centre in metres, or `None` if it is outside the area.
-    pub fn distance_within(&self, point: Point) -> Option<f64> {
+    pub(crate) fn distance_within(&self, point: Point) -> Option<f64> {
         match self.shape {
             Shape::Circle(radius) => {
                 let distance = self.center.distance(point);
@@ -146,7 +146,7 @@ impl Area {
 
     /// The score ranges that may contain points of the area, in Redis's search order: the centre
     /// cell, then the neighbours that the area overlaps.
-    pub fn scores(&self) -> impl Iterator<Item = ScoreRange> {
+    pub(crate) fn scores(&self) -> impl Iterator<Item = ScoreRange> {
         cell::cover(self).map(|cell| cell.scores())
     }
 

@@ -3,7 +3,7 @@
 
 use super::{Bounds, Point, Radians, ScoreRange, cell};
 
-pub struct Polygon {
+pub(crate) struct Polygon {
     vertices: Vec<Point>,
     bounds: Bounds,
     /// The mean of the vertices on the sphere. Distances are measured from here.
@@ -12,7 +12,7 @@ pub struct Polygon {
 
 impl Polygon {
     /// Precondition: there is at least one vertex.
-    pub fn new(vertices: Vec<Point>) -> Self {
+    pub(crate) fn new(vertices: Vec<Point>) -> Self {
         let Point { longitude, latitude } = vertices[0];
         let mut bounds =
             Bounds { west: longitude, south: latitude, east: longitude, north: latitude };
@@ -37,7 +37,7 @@ impl Polygon {
     }
 
     /// The number of edges that [`Polygon::distance_within`] tests for this point.
-    pub fn edges_tested(&self, point: Point) -> usize {
+    pub(crate) fn edges_tested(&self, point: Point) -> usize {
         let Bounds { west, south, east, north } = self.bounds;
         let is_near =
             (west..=east).contains(&point.longitude) && (south..=north).contains(&point.latitude);
@@ -46,7 +46,7 @@ impl Polygon {
 
     /// The distance of a point from the centre in metres, or `None` if it is outside. It is inside
     /// if a ray from it to the east crosses an odd number of edges.
-    pub fn distance_within(&self, point: Point) -> Option<f64> {
+    pub(crate) fn distance_within(&self, point: Point) -> Option<f64> {
         let vertices = &self.vertices[..self.edges_tested(point)];
         let previous = vertices.last().into_iter().chain(vertices);
         let is_crossed = |(from, to): &(&Point, &Point)| {
@@ -61,7 +61,7 @@ impl Polygon {
     }
 
     /// The score ranges that may contain points of the polygon, in Valkey's search order.
-    pub fn scores(&self) -> impl Iterator<Item = ScoreRange> {
+    pub(crate) fn scores(&self) -> impl Iterator<Item = ScoreRange> {
         let Bounds { west, south, east, north } = self.bounds;
         let corners = [(west, south), (west, north), (east, south), (east, north)];
         let distance = |(longitude, latitude)| self.center.distance(Point { longitude, latitude });

@@ -70,7 +70,7 @@ pub(super) struct Row<'a> {
     pair: Pair<'a>,
     tag: u8,
     /// 0 for none.
-    pub deadline_ms: Millis,
+    pub(crate) deadline_ms: Millis,
 }
 
 enum Pair<'a> {
@@ -103,7 +103,7 @@ fn marks_size(len: usize) -> usize {
 
 impl<'a> Row<'a> {
     #[inline]
-    pub fn new(field: &'a [u8], value: &'a [u8], hash: u32, deadline_ms: Millis) -> Self {
+    pub(crate) fn new(field: &'a [u8], value: &'a [u8], hash: u32, deadline_ms: Millis) -> Self {
         let pair = if is_inline(field.len(), field.len() + value.len()) {
             Pair::Inline(field, value)
         } else {
@@ -150,23 +150,23 @@ impl Long {
 /// A record is addressed by its `offset` in the buffer, which is valid until the next change.
 impl Block {
     /// An empty block with room for as many bytes as this one has.
-    pub fn successor(&self) -> Self {
+    pub(crate) fn successor(&self) -> Self {
         Self { bytes: Vec::with_capacity(self.footprint()), ..Self::default() }
     }
 
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len.into()
     }
 
     /// The heap bytes of the buffer.
     #[inline]
-    pub fn footprint(&self) -> usize {
+    pub(crate) fn footprint(&self) -> usize {
         allocated(self.bytes.len())
     }
 
     /// The total footprint that the rows would have in blocks of [`BLOCK_LEN`].
-    pub fn split_footprint(&self) -> usize {
+    pub(crate) fn split_footprint(&self) -> usize {
         let offset = |row| if row < self.len() { self.offset(row) } else { self.bytes.len() };
         let size = |row| 3 * marks_size(BLOCK_LEN) + offset(row + BLOCK_LEN) - offset(row);
         (0..self.len()).step_by(BLOCK_LEN).map(size).map(allocated).sum()
@@ -174,7 +174,7 @@ impl Block {
 
     /// Precondition: `row < len`.
     #[inline(always)]
-    pub fn offset(&self, row: usize) -> usize {
+    pub(crate) fn offset(&self, row: usize) -> usize {
         let mark = u16::from_le_bytes(self.bytes.as_chunks().0[row / MARK_STEP]);
         let first = usize::from(self.start) + usize::from(mark);
         (0..row % MARK_STEP).fold(first, |offset, _| self.end_of(offset))
@@ -187,12 +187,12 @@ impl Block {
 
     /// The offset of the next record, unless this is the last.
     #[inline]
-    pub fn after(&self, offset: usize) -> Option<usize> {
+    pub(crate) fn after(&self, offset: usize) -> Option<usize> {
         Some(self.end_of(offset)).filter(|next| *next < self.bytes.len())
     }
 
     #[inline(always)]
-    pub fn pair(&self, offset: usize) -> (&[u8], &[u8]) {
+    pub(crate) fn pair(&self, offset: usize) -> (&[u8], &[u8]) {
         let body = &self.bytes[offset + HEAD_BYTES..self.end_of(offset)];
         match self.bytes[offset + 1] {
             field_len @ ..LONG => body.split_at(field_len.into()),
@@ -213,7 +213,7 @@ impl Block {
 
     /// The deadline, or 0 if there is none.
     #[inline]
-    pub fn deadline(&self, offset: usize) -> Millis {
+    pub(crate) fn deadline(&self, offset: usize) -> Millis {
         match self.bytes[offset..self.end_of(offset)] {
             [_, EXPIRES..=u8::MAX, .., a, b, c, d, e, f] => {
                 Millis::from_le_bytes([a, b, c, d, e, f, 0, 0])
@@ -230,7 +230,7 @@ impl Block {
 
     /// The row's offset and value, if it has this field.
     #[inline(always)]
-    pub fn matching(&self, row: usize, field: &[u8]) -> Option<(usize, &[u8])> {
+    pub(crate) fn matching(&self, row: usize, field: &[u8]) -> Option<(usize, &[u8])> {
         let offset = self.offset(row);
         let (other, value) = self.pair(offset);
         are_same(other, field).then_some((offset, value))
@@ -238,7 +238,7 @@ impl Block {
 
     /// The field's row, offset and value, by a search of the tags.
     #[inline(never)]
-    pub fn find(&self, field: &[u8], hash: u32) -> Option<(usize, usize, &[u8])> {
+    pub(crate) fn find(&self, field: &[u8], hash: u32) -> Option<(usize, usize, &[u8])> {
         let tags = &self.bytes[marks_size(self.len())..][..self.len()];
         for row in memchr::memchr_iter(hash as u8, tags) {
             if let Some((offset, value)) = self.matching(row, field) {
@@ -250,7 +250,7 @@ impl Block {
 
     /// Prefetches the marks, and the row's record if all records have about the same size.
     #[inline]
-    pub fn prefetch(&self, row: usize) {
+    pub(crate) fn prefetch(&self, row: usize) {
         let start = usize::from(self.start);
         let offset = |row| start + (self.bytes.len() - start) * row / BLOCK_LEN;
         for offset in [0, offset(row - row % MARK_STEP), offset(row + 1)] {
@@ -261,17 +261,17 @@ impl Block {
         }
     }
 
-    pub fn prefetch_tags(&self) {
+    pub(crate) fn prefetch_tags(&self) {
         prefetch_start(&self.bytes[marks_size(self.len())..]);
     }
 
-    pub fn prefetch_long_pairs(&self) {
+    pub(crate) fn prefetch_long_pairs(&self) {
         self.long.iter().for_each(|long| prefetch(long.bytes().as_ptr()));
     }
 
     /// Precondition: the value is as long as the old one.
     #[inline]
-    pub fn overwrite(&mut self, offset: usize, field_len: usize, value: &[u8]) {
+    pub(crate) fn overwrite(&mut self, offset: usize, field_len: usize, value: &[u8]) {
         let pair = match self.long_number(offset) {
             Some(number) => self.long[number].bytes_mut(),
             None => &mut self.bytes[offset + HEAD_BYTES..],
@@ -280,7 +280,7 @@ impl Block {
     }
 
     #[inline]
-    pub fn push(&mut self, new: Row<'_>) {
+    pub(crate) fn push(&mut self, new: Row<'_>) {
         let row = self.len();
         if row.is_multiple_of(BLOCK_LEN) {
             self.resize_header(row, row + 1);
@@ -297,7 +297,7 @@ impl Block {
     }
 
     /// Drops the last row. Precondition: there is one.
-    pub fn pop(&mut self) {
+    pub(crate) fn pop(&mut self) {
         let row = self.len() - 1;
         let offset = self.offset(row);
         self.take_long(offset);
@@ -310,7 +310,11 @@ impl Block {
     }
 
     /// Moves a row out, and leaves a meaningless one in its place.
-    pub fn take<'a>(&mut self, row: usize, buffer: &'a mut [u8; INLINE_BYTES_MAX]) -> Row<'a> {
+    pub(crate) fn take<'a>(
+        &mut self,
+        row: usize,
+        buffer: &'a mut [u8; INLINE_BYTES_MAX],
+    ) -> Row<'a> {
         let offset = self.offset(row);
         let (tag, deadline_ms) = (self.bytes[marks_size(self.len()) + row], self.deadline(offset));
         let (field, value) = self.pair(offset);
@@ -324,7 +328,7 @@ impl Block {
         Row { pair, tag, deadline_ms }
     }
 
-    pub fn replace(&mut self, row: usize, new: Row<'_>) {
+    pub(crate) fn replace(&mut self, row: usize, new: Row<'_>) {
         let offset = self.offset(row);
         let (old, size) = (offset..self.end_of(offset), new.record_size());
         if matches!(new.pair, Pair::Inline(..)) {
@@ -431,11 +435,11 @@ impl Block {
 
     /// Shrinks the buffer to the size class of its content.
     #[inline]
-    pub fn fit(&mut self) {
+    pub(crate) fn fit(&mut self) {
         self.bytes.shrink_to(self.footprint());
     }
 
-    pub fn defragment(&mut self, defrag: &mut Defrag<'_>) {
+    pub(crate) fn defragment(&mut self, defrag: &mut Defrag<'_>) {
         defrag.vec(&mut self.bytes);
         defrag.slice(&mut self.long);
         for long in &mut self.long {
@@ -451,13 +455,13 @@ impl Block {
         }
     }
 
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         let huge = self.long.iter().filter(|long| matches!(long, Long::Huge(_)));
         self.copied_bytes() + huge.map(|long| allocated(long.bytes().len())).sum::<usize>()
     }
 
     /// The part of the heap bytes that [`Block::share`] copies.
-    pub fn copied_bytes(&self) -> usize {
+    pub(crate) fn copied_bytes(&self) -> usize {
         let pairs = self.long.iter().map(|long| match long {
             Long::Owned(bytes) => allocated(bytes.len()),
             Long::Huge(_) => CHUNK_BYTES,
@@ -468,7 +472,7 @@ impl Block {
     }
 
     /// A snapshot's copy, which shares only the huge pairs.
-    pub fn share(&mut self, sharing: &mut Sharing<'_>) -> Self {
+    pub(crate) fn share(&mut self, sharing: &mut Sharing<'_>) -> Self {
         sharing.copied(self.copied_bytes());
         let long = self.long.iter_mut().map(|long| match long {
             Long::Owned(bytes) => Long::Owned(bytes.clone()),
@@ -488,13 +492,13 @@ pub(super) struct BlockDraft {
 
 impl BlockDraft {
     #[inline]
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { records: Draft::new(1), marks: [[0; 2]; _], tags: [0; _] }
     }
 
     /// Returns false if the field exists. Precondition: the pair is inline, and fits.
     #[inline(always)]
-    pub fn push(&mut self, field: &[u8], value: &[u8]) -> bool {
+    pub(crate) fn push(&mut self, field: &[u8], value: &[u8]) -> bool {
         let (records, hash) = (&mut self.records, hash_of(field));
         let row = records.len();
         if !records
@@ -513,7 +517,7 @@ impl BlockDraft {
         true
     }
 
-    pub fn finish(&self) -> Block {
+    pub(crate) fn finish(&self) -> Block {
         let (len, records) = (self.records.len(), &self.records.bytes[1..]);
         let marks = marks_size(len);
         let mut bytes = Vec::with_capacity(allocated(3 * marks + records.len()));

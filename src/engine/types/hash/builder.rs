@@ -18,13 +18,13 @@ pub(in crate::engine) struct Builder<'a> {
 
 impl<'a> Builder<'a> {
     #[inline]
-    pub fn new(hash: &'a mut Hash) -> Self {
+    pub(crate) fn new(hash: &'a mut Hash) -> Self {
         let is_new = hash.is_empty() && hash.encoding() == HashEncoding::Listpack;
         Self { hash, draft: is_new.then(PairsDraft::new), rows: None }
     }
 
     #[inline]
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         match (&self.draft, &self.rows) {
             (Some(draft), _) => draft.logical_bytes(),
             (_, Some(rows)) => rows.logical_bytes(),
@@ -33,7 +33,7 @@ impl<'a> Builder<'a> {
     }
 
     #[inline]
-    pub fn set(&mut self, field: &[u8], value: &[u8]) -> bool {
+    pub(crate) fn set(&mut self, field: &[u8], value: &[u8]) -> bool {
         let is_drafted = match (&mut self.draft, &mut self.rows) {
             (Some(draft), _) => draft.try_push(field, value),
             (_, Some(rows)) => rows.try_push(field, value) == Some(true),
@@ -58,13 +58,13 @@ impl<'a> Builder<'a> {
 
     /// Sets the deadline, if any, of the field that has just been set.
     #[inline]
-    pub fn expire(&mut self, field: &[u8], deadline: Option<Millis>) {
+    pub(crate) fn expire(&mut self, field: &[u8], deadline: Option<Millis>) {
         self.expire_as(field, StoredDeadline::new(deadline.unwrap_or(0), false));
     }
 
     /// Like [`Builder::expire`], for a deadline that may be absolute.
     #[inline]
-    pub fn expire_as(&mut self, field: &[u8], deadline: StoredDeadline) {
+    pub(crate) fn expire_as(&mut self, field: &[u8], deadline: StoredDeadline) {
         if deadline == StoredDeadline::NONE {
             return;
         }
@@ -75,7 +75,7 @@ impl<'a> Builder<'a> {
     }
 
     /// The hash so far. Later fields are added to it one by one.
-    pub fn flush(&mut self) -> &mut Hash {
+    pub(crate) fn flush(&mut self) -> &mut Hash {
         if let Some(draft) = &mut self.draft {
             self.hash.form = Form::Packed(draft.finish());
             self.draft = None;

@@ -43,31 +43,31 @@ pub(super) struct FieldDeadlines {
 }
 
 impl FieldDeadlines {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len
     }
 
     #[inline]
-    pub fn logical_bytes(&self) -> usize {
+    pub(crate) fn logical_bytes(&self) -> usize {
         self.payload + self.len * DEADLINE_OVERHEAD_BYTES
     }
 
     /// The heap bytes, including the box that holds this, and an eighth of spare capacity.
-    pub fn footprint(&self) -> usize {
+    pub(crate) fn footprint(&self) -> usize {
         96 + self.len * 9 / 2
     }
 
-    pub fn level_four_footprint(&self) -> usize {
+    pub(crate) fn level_four_footprint(&self) -> usize {
         self.rounded_payload + level_four::deadlines(self.len)
     }
 
     #[inline]
-    pub fn first_ms(&self) -> Millis {
+    pub(crate) fn first_ms(&self) -> Millis {
         self.first_ms
     }
 
     /// The positions in order of expiry.
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = usize> {
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = usize> {
         self.runs.iter().flat_map(|run| run.iter()).map(|item| position_of(*item))
     }
 
@@ -92,13 +92,13 @@ impl FieldDeadlines {
     }
 
     /// The number of fields whose deadline has passed.
-    pub fn due_len(&self, rows: &Rows, clock_ms: Millis) -> usize {
+    pub(crate) fn due_len(&self, rows: &Rows, clock_ms: Millis) -> usize {
         let (run, index) = self.partition(|it| rows.expiry(position_of(*it)).0 <= clock_ms);
         index + self.runs[..run].iter().map(|run| run.len()).sum::<usize>()
     }
 
     /// Precondition: the row is listed.
-    pub fn is_absolute(&self, rows: &Rows, position: usize) -> bool {
+    pub(crate) fn is_absolute(&self, rows: &Rows, position: usize) -> bool {
         if self.absolute_len == 0 || self.absolute_len == self.len {
             return self.absolute_len > 0;
         }
@@ -106,7 +106,7 @@ impl FieldDeadlines {
         self.runs[run][index] & ABSOLUTE != 0
     }
 
-    pub fn mark_all_absolute(&mut self) {
+    pub(crate) fn mark_all_absolute(&mut self) {
         for run in self.runs.iter_mut().filter(|run| run.iter().any(|it| it & ABSOLUTE == 0)) {
             run.make_mut().iter_mut().for_each(|item| *item |= ABSOLUTE);
         }
@@ -114,7 +114,7 @@ impl FieldDeadlines {
     }
 
     /// Precondition: the row has a deadline and is not listed.
-    pub fn insert(&mut self, rows: &Rows, position: usize, is_absolute: bool) {
+    pub(crate) fn insert(&mut self, rows: &Rows, position: usize, is_absolute: bool) {
         assert!(position < ABSOLUTE as usize, "invariant: memory ends before");
         self.absolute_len += usize::from(is_absolute);
         let (run, index) = if self.runs.is_empty() {
@@ -137,7 +137,7 @@ impl FieldDeadlines {
     }
 
     /// Precondition: the row is listed, and is not the only one.
-    pub fn remove(&mut self, rows: &Rows, position: usize) {
+    pub(crate) fn remove(&mut self, rows: &Rows, position: usize) {
         let (run, index) = self.seek(rows, position);
         let positions = self.runs[run].make_mut();
         let item = positions.remove(index);
@@ -163,7 +163,7 @@ impl FieldDeadlines {
     }
 
     /// Follows a listed row that is about to move.
-    pub fn renumber(&mut self, rows: &Rows, old: usize, new: usize) {
+    pub(crate) fn renumber(&mut self, rows: &Rows, old: usize, new: usize) {
         let (run, index) = self.seek(rows, old);
         let item = &mut self.runs[run].make_mut()[index];
         *item = *item & ABSOLUTE | new as u32;
@@ -179,12 +179,12 @@ impl FieldDeadlines {
         }
     }
 
-    pub fn chunk_count(&self) -> usize {
+    pub(crate) fn chunk_count(&self) -> usize {
         self.runs.len()
     }
 
     /// Relocates a run, and the directory with the first one.
-    pub fn defragment(&mut self, run: usize, defrag: &mut Defrag<'_>) {
+    pub(crate) fn defragment(&mut self, run: usize, defrag: &mut Defrag<'_>) {
         if run == 0 {
             defrag.vec(&mut self.runs);
         }
@@ -193,7 +193,7 @@ impl FieldDeadlines {
         }
     }
 
-    pub fn share(&mut self, sharing: &mut Sharing<'_>) -> Box<Self> {
+    pub(crate) fn share(&mut self, sharing: &mut Sharing<'_>) -> Box<Self> {
         sharing.copied(allocated(size_of::<Self>()));
         let runs = sharing.chunks(&mut self.runs, |run| chunk_bytes(run, |_| 0));
         Box::new(Self { runs, ..*self })

@@ -9,7 +9,7 @@ use crate::numbers::Millis;
 /// The live fields of a hash at a given time. It is as fast as the hash itself, unless an expired
 /// field has not been removed yet.
 #[derive(Clone, Copy)]
-pub struct View<'a> {
+pub(crate) struct View<'a> {
     hash: &'a Hash,
     /// The clock, if any fields have expired.
     hidden: Option<Millis>,
@@ -28,7 +28,7 @@ impl<'a> View<'a> {
     }
 
     /// Whether the hash has expired fields that have not been removed yet.
-    pub fn hides_some(&self) -> bool {
+    pub(crate) fn hides_some(&self) -> bool {
         self.hidden.is_some()
     }
 
@@ -37,30 +37,26 @@ impl<'a> View<'a> {
         self.hidden.is_some_and(|clock_ms| self.deadline(field).is_some_and(|at| at <= clock_ms))
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.hash.len() - self.hidden.map_or(0, |clock_ms| self.hash.due_len(clock_ms))
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
     #[inline]
-    pub fn get(&self, field: &[u8]) -> Option<&'a [u8]> {
+    pub(crate) fn get(&self, field: &[u8]) -> Option<&'a [u8]> {
         if self.hides(field) { None } else { self.hash.get(field) }
     }
 
-    pub fn contains(&self, field: &[u8]) -> bool {
+    pub(crate) fn contains(&self, field: &[u8]) -> bool {
         self.get(field).is_some()
     }
 
     /// When the field expires, if ever.
-    pub fn deadline(&self, field: &[u8]) -> Option<Millis> {
+    pub(crate) fn deadline(&self, field: &[u8]) -> Option<Millis> {
         self.hash.deadline(field)
     }
 
     /// The field and value at `index` in iteration order. Slow while any fields are hidden.
-    pub fn at(&self, index: usize) -> Option<(&'a [u8], &'a [u8])> {
+    pub(crate) fn at(&self, index: usize) -> Option<(&'a [u8], &'a [u8])> {
         self.hash.at(self.live_positions().get(index)?)
     }
 
@@ -78,12 +74,12 @@ impl<'a> View<'a> {
     }
 
     /// All fields with their values, in order.
-    pub fn iter(&self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> + use<'a> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> + use<'a> {
         self.shown(self.hash.iter())
     }
 
     /// See [`Hash::scan`].
-    pub fn scan(
+    pub(crate) fn scan(
         &self,
         cursor: u64,
         count: usize,
@@ -120,7 +116,7 @@ impl LivePositions {
 
     /// An index past the live fields gives `None`, or a position past the stored ones.
     #[inline]
-    pub fn get(&self, index: usize) -> Option<usize> {
+    pub(crate) fn get(&self, index: usize) -> Option<usize> {
         if self.words.is_empty() {
             return Some(index);
         }

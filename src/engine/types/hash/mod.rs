@@ -31,7 +31,7 @@ use crate::engine::base::skew::Skew;
 use crate::numbers::Millis;
 pub(in crate::engine) use builder::Builder;
 pub(crate) use expiry::LivePositions;
-pub use expiry::View;
+pub(crate) use expiry::View;
 use pairs::Pairs;
 pub(super) use rows::RowsDraft;
 use table::Table;
@@ -40,11 +40,11 @@ use table::Table;
 const _: () = assert!(size_of::<Hash>() == 16);
 
 /// The maximum field deadline. Redis stores it in 48 bits and reserves the top two.
-pub const FIELD_DEADLINE_MAX_MS: Millis = (1 << 46) - 1;
+pub(crate) const FIELD_DEADLINE_MAX_MS: Millis = (1 << 46) - 1;
 
 /// Valkey has no maximum. Deadlines that come from it are kept if they are before this, in the year
 /// 10889, which is the highest value that a hash can store.
-pub const FIELD_DEADLINE_LIMIT_MS: Millis = (1 << 48) - 1;
+pub(crate) const FIELD_DEADLINE_LIMIT_MS: Millis = (1 << 48) - 1;
 
 /// The most fields, and the largest accounted size, of a packed hash in the `hashtable` encoding.
 /// Beyond these, a linear search would be slower than a table.
@@ -64,14 +64,14 @@ enum Form {
 
 /// A hash's encoding, which is the same on every node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HashEncoding {
+pub(crate) enum HashEncoding {
     Listpack,
     Hashtable,
 }
 
 impl HashEncoding {
     /// The name that OBJECT ENCODING returns.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Listpack => "listpack",
             Self::Hashtable => "hashtable",
@@ -113,7 +113,7 @@ impl Hash {
     }
 
     /// An empty hash with the given encoding, to be filled with another hash's fields in order.
-    pub fn with_encoding(encoding: HashEncoding) -> Self {
+    pub(crate) fn with_encoding(encoding: HashEncoding) -> Self {
         let mut hash = Self::default();
         if encoding == HashEncoding::Hashtable {
             hash.make_table();
@@ -126,7 +126,7 @@ impl Hash {
         Self { form: Form::Table(Table::of(rows.finish())) }
     }
 
-    pub fn encoding(&self) -> HashEncoding {
+    pub(crate) fn encoding(&self) -> HashEncoding {
         match &self.form {
             Form::Packed(pairs) if !pairs.is_table() => HashEncoding::Listpack,
             Form::Packed(_) | Form::Table(_) => HashEncoding::Hashtable,
@@ -209,7 +209,7 @@ impl Hash {
 
     /// Sets the field and clears its TTL. Returns whether the field is new.
     #[inline]
-    pub fn set(&mut self, field: &[u8], value: &[u8]) -> bool {
+    pub(crate) fn set(&mut self, field: &[u8], value: &[u8]) -> bool {
         match &mut self.form {
             // There is no step to record, no deadline to clear and no form to change.
             Form::Table(table)
@@ -230,7 +230,7 @@ impl Hash {
     }
 
     /// Sets the field and keeps its TTL. Returns whether the field is new.
-    pub fn set_value(&mut self, field: &[u8], value: &[u8]) -> bool {
+    pub(crate) fn set_value(&mut self, field: &[u8], value: &[u8]) -> bool {
         self.note(field);
         let is_long = field.len().max(value.len()) > COMPACT_STRING_BYTES_MAX;
         let is_new = match &mut self.form {
@@ -306,7 +306,7 @@ impl Hash {
 
     /// The live fields of the hash at this time.
     #[inline]
-    pub fn at_time(&self, clock_ms: Millis) -> View<'_> {
+    pub(crate) fn at_time(&self, clock_ms: Millis) -> View<'_> {
         View::new(self, clock_ms)
     }
 
@@ -344,7 +344,7 @@ impl Hash {
     }
 
     /// The fields that have a TTL, with their deadlines, by deadline and then by name.
-    pub fn expiring_fields(&self) -> impl Iterator<Item = (&[u8], Millis)> {
+    pub(crate) fn expiring_fields(&self) -> impl Iterator<Item = (&[u8], Millis)> {
         let (mut packed, table) = match &self.form {
             Form::Packed(pairs) if pairs.deadline_count() == 0 => (Vec::new(), None),
             Form::Packed(pairs) => (pairs.expiring_fields().collect(), None),
@@ -356,7 +356,7 @@ impl Hash {
 
     /// The earliest field deadline, or 0 if there is none.
     #[inline]
-    pub fn first_deadline(&self) -> Millis {
+    pub(crate) fn first_deadline(&self) -> Millis {
         match &self.form {
             Form::Packed(pairs) => pairs.deadlines().next().unwrap_or(0),
             Form::Table(table) => table.first_deadline(),
@@ -364,7 +364,7 @@ impl Hash {
     }
 
     /// Whether all fields have expired at this time.
-    pub fn is_over(&self, clock_ms: Millis) -> bool {
+    pub(crate) fn is_over(&self, clock_ms: Millis) -> bool {
         let last = match &self.form {
             Form::Packed(pairs) if pairs.deadline_count() == pairs.len() => {
                 pairs.deadlines().next_back()
@@ -391,7 +391,8 @@ impl Hash {
     /// exist.
     ///
     /// Precondition: the deadline is from 1 to [`FIELD_DEADLINE_LIMIT_MS`].
-    pub fn set_deadline(&mut self, field: &[u8], at_ms: Millis) -> bool {
+    #[cfg(test)]
+    pub(crate) fn set_deadline(&mut self, field: &[u8], at_ms: Millis) -> bool {
         self.store_deadline(field, StoredDeadline::new(at_ms, false))
     }
 
@@ -412,7 +413,7 @@ impl Hash {
 
     /// Clears the field's deadline and returns whether it had one.
     #[inline]
-    pub fn clear_deadline(&mut self, field: &[u8]) -> bool {
+    pub(crate) fn clear_deadline(&mut self, field: &[u8]) -> bool {
         if self.first_deadline() == 0 {
             return false;
         }
@@ -448,7 +449,7 @@ impl Hash {
     }
 
     /// Removes up to `limit` expired fields and returns the number removed.
-    pub fn remove_due(&mut self, clock_ms: Millis, limit: usize) -> usize {
+    pub(crate) fn remove_due(&mut self, clock_ms: Millis, limit: usize) -> usize {
         let mut removed = 0;
         while removed < limit && (1..=clock_ms).contains(&self.first_deadline()) {
             let first = match &self.form {
@@ -468,7 +469,7 @@ impl Hash {
     /// is missed: only a removal moves a field, and always to a lower index, so an unvisited field
     /// stays below the cursor. Above the cursor are only visited or newly added fields. The order
     /// is the same on every node, so a cursor is valid on any node.
-    pub fn scan(&self, cursor: u64, count: usize) -> (u64, Iter<'_>) {
+    pub(crate) fn scan(&self, cursor: u64, count: usize) -> (u64, Iter<'_>) {
         let (next, range) = super::scan_range(self.len(), cursor, count);
         match &self.form {
             Form::Packed(pairs) if !pairs.is_table() => (0, self.iter()),
@@ -478,7 +479,7 @@ impl Hash {
     }
 
     /// Changes the encoding to `hashtable`.
-    pub fn make_table(&mut self) {
+    pub(crate) fn make_table(&mut self) {
         if let Form::Packed(pairs) = &mut self.form {
             pairs.make_table();
             self.settle();

@@ -12,12 +12,12 @@ use crate::engine::types::resume;
 use crate::engine::types::value::Value;
 use crate::numbers::Millis;
 
-pub const TOO_DISTANT: CommandError = CommandError::text(
+pub(crate) const TOO_DISTANT: CommandError = CommandError::text(
     "ERR a hash field expires after the year 10889, which is not supported. Shorten its TTL",
 );
 
 /// Rejects a decoded value with a field TTL from Valkey that the cluster cannot store.
-pub fn check_field_deadlines(value: &Value) -> Result<(), CommandError> {
+pub(crate) fn check_field_deadlines(value: &Value) -> Result<(), CommandError> {
     let Value::Hash(hash) = value else { return Ok(()) };
     match hash.expiring_fields().map(|(_, at_ms)| at_ms).max().unwrap_or(0) {
         FIELD_DEADLINE_LIMIT_MS.. => Err(TOO_DISTANT),

@@ -73,7 +73,7 @@ struct Totals {
 /// Where a row is, until the next change.
 #[derive(Clone, Copy)]
 pub(super) struct Place {
-    pub position: usize,
+    pub(crate) position: usize,
     offset: usize,
 }
 
@@ -108,26 +108,26 @@ impl Totals {
 /// Precondition of all methods: positions are below `len`.
 impl Rows {
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.totals.len as usize
     }
 
     /// The sum of the pairs' lengths.
     #[inline]
-    pub fn payload(&self) -> usize {
+    pub(crate) fn payload(&self) -> usize {
         self.totals.payload
     }
 
     /// What the pairs would take in one allocation each.
     #[inline]
-    pub fn rounded_payload(&self) -> usize {
+    pub(crate) fn rounded_payload(&self) -> usize {
         self.totals.rounded_payload
     }
 
     /// The heap bytes. They must not depend on the history, so rows that can have either form are
     /// counted in the larger one.
     #[inline]
-    pub fn footprint(&self) -> usize {
+    pub(crate) fn footprint(&self) -> usize {
         let Totals { heap, weight, .. } = self.totals;
         let heap = match &self.store {
             Store::Flat(_) if weight <= FLAT_WEIGHT => return heap,
@@ -138,7 +138,7 @@ impl Rows {
     }
 
     #[inline(always)]
-    pub fn find(&self, field: &[u8], hash: u32) -> Result<(Place, &[u8]), Vacancy> {
+    pub(crate) fn find(&self, field: &[u8], hash: u32) -> Result<(Place, &[u8]), Vacancy> {
         let (blocks, mut search) = match &self.store {
             Store::Flat(block) => {
                 let (position, offset, value) = block.find(field, hash).ok_or(Vacancy::default())?;
@@ -166,19 +166,19 @@ impl Rows {
     }
 
     #[inline]
-    pub fn pair(&self, position: usize) -> (&[u8], &[u8]) {
+    pub(crate) fn pair(&self, position: usize) -> (&[u8], &[u8]) {
         let (block, offset) = self.locate(position);
         block.pair(offset)
     }
 
     /// The deadline (0 for none) and the field, which is the order in which rows expire.
     #[inline]
-    pub fn expiry(&self, position: usize) -> (Millis, &[u8]) {
+    pub(crate) fn expiry(&self, position: usize) -> (Millis, &[u8]) {
         let (block, offset) = self.locate(position);
         (block.deadline(offset), block.pair(offset).0)
     }
 
-    pub fn range(&self, range: Range<usize>) -> Iter<'_> {
+    pub(crate) fn range(&self, range: Range<usize>) -> Iter<'_> {
         Iter { rows: self, range, next: None }
     }
 
@@ -213,12 +213,12 @@ impl Rows {
 
     /// Precondition: the value is as long as the old one.
     #[inline]
-    pub fn overwrite(&mut self, place: Place, field_len: usize, value: &[u8]) {
+    pub(crate) fn overwrite(&mut self, place: Place, field_len: usize, value: &[u8]) {
         self.block_mut(place.position).0.overwrite(place.offset, field_len, value);
     }
 
     /// Replaces the value of a row, which has this field, and keeps its deadline.
-    pub fn set_value(&mut self, place: Place, field: &[u8], value: &[u8], hash: u32) {
+    pub(crate) fn set_value(&mut self, place: Place, field: &[u8], value: &[u8], hash: u32) {
         let (Place { position, offset }, mut old_len) = (place, 0);
         self.edit(position, |block, row| {
             old_len = block.pair(offset).1.len();
@@ -230,7 +230,7 @@ impl Rows {
     }
 
     /// 0 clears the deadline.
-    pub fn set_deadline(&mut self, position: usize, at_ms: Millis) {
+    pub(crate) fn set_deadline(&mut self, position: usize, at_ms: Millis) {
         let mut buffer = [0; _];
         let mut row = self.take(position, &mut buffer);
         row.deadline_ms = at_ms;
@@ -239,7 +239,7 @@ impl Rows {
 
     /// Appends a field that was not found.
     #[inline]
-    pub fn push(&mut self, vacancy: Vacancy, field: &[u8], value: &[u8], hash: u32) {
+    pub(crate) fn push(&mut self, vacancy: Vacancy, field: &[u8], value: &[u8], hash: u32) {
         self.append(vacancy, self.len(), Row::new(field, value, hash, 0), hash);
         self.totals.count(1, field.len(), value.len());
         self.settle();
@@ -263,7 +263,7 @@ impl Rows {
     }
 
     /// Removes a row and moves the last one into its place.
-    pub fn swap_remove(&mut self, position: usize) {
+    pub(crate) fn swap_remove(&mut self, position: usize) {
         let (field, value) = self.pair(position);
         let hash = hash_of(field);
         self.totals.count(-1, field.len(), value.len());
@@ -285,7 +285,7 @@ impl Rows {
     }
 
     /// Precondition: the positions differ.
-    pub fn swap(&mut self, first: usize, second: usize) {
+    pub(crate) fn swap(&mut self, first: usize, second: usize) {
         self.renumber(first, second);
         self.renumber(second, first);
         let [one, other] = &mut [[0; _]; 2];
@@ -334,14 +334,14 @@ impl Rows {
     }
 
     /// The number of chunks of the rows and of the index.
-    pub fn chunk_count(&self) -> usize {
+    pub(crate) fn chunk_count(&self) -> usize {
         match &self.store {
             Store::Flat(_) => 1,
             Store::Indexed(blocks, positions) => blocks.chunk_count() + positions.chunk_count(),
         }
     }
 
-    pub fn defragment(&mut self, chunk: usize, defrag: &mut Defrag<'_>) {
+    pub(crate) fn defragment(&mut self, chunk: usize, defrag: &mut Defrag<'_>) {
         match &mut self.store {
             Store::Flat(block) => block.defragment(defrag),
             Store::Indexed(blocks, _) if chunk < blocks.chunk_count() => {
@@ -354,7 +354,7 @@ impl Rows {
     }
 
     /// A snapshot's copy, which may find nothing unless it `has_index`.
-    pub fn share(&mut self, sharing: &mut Sharing<'_>, has_index: bool) -> Self {
+    pub(crate) fn share(&mut self, sharing: &mut Sharing<'_>, has_index: bool) -> Self {
         let has_huge = self.totals.huge_pairs > 0;
         let store = match &mut self.store {
             Store::Flat(block) => Store::Flat(block.share(sharing)),
@@ -367,7 +367,7 @@ impl Rows {
     }
 
     /// See [`Column::release_before`].
-    pub fn release_before(&mut self, position: usize) {
+    pub(crate) fn release_before(&mut self, position: usize) {
         if let Store::Indexed(blocks, _) = &mut self.store {
             blocks.release_before(position / BLOCK_LEN);
         }
@@ -381,19 +381,19 @@ pub(in crate::engine::types) struct RowsDraft {
 }
 
 impl RowsDraft {
-    pub fn new() -> Box<Self> {
+    pub(crate) fn new() -> Box<Self> {
         Box::new(Self { block: BlockDraft::new(), totals: Totals::default() })
     }
 
     /// The accounted size of the hash.
     #[inline]
-    pub fn logical_bytes(&self) -> usize {
+    pub(crate) fn logical_bytes(&self) -> usize {
         self.totals.payload + self.totals.len as usize * PAIR_OVERHEAD_BYTES
     }
 
     /// Returns whether the field is new, or `None` if it might not fit. An old one keeps its value.
     #[inline(always)]
-    pub fn try_push(&mut self, field: &[u8], value: &[u8]) -> Option<bool> {
+    pub(crate) fn try_push(&mut self, field: &[u8], value: &[u8]) -> Option<bool> {
         const { assert!(FLAT_WEIGHT <= DRAFT_LEN_MAX * NARROW_WEIGHT_MIN) };
         if self.totals.weight >= FLAT_WEIGHT
             || field.len().max(value.len()) > COMPACT_STRING_BYTES_MAX

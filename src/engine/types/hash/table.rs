@@ -25,32 +25,32 @@ pub(super) struct Table {
     deadlines: Option<Box<FieldDeadlines>>,
     /// Every write to the hash reads this twice.
     footprint: usize,
-    pub undo_log: UndoLog<super::Hash>,
+    pub(crate) undo_log: UndoLog<super::Hash>,
 }
 
 impl Table {
     /// Precondition: no row has a deadline.
-    pub fn of(rows: Rows) -> Box<Self> {
+    pub(crate) fn of(rows: Rows) -> Box<Self> {
         let mut table = Box::new(Self { rows, ..Self::default() });
         table.recount();
         table
     }
 
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.rows.len()
     }
 
     /// The accounted size, which depends only on the content.
     #[inline]
-    pub fn logical_bytes(&self) -> usize {
+    pub(crate) fn logical_bytes(&self) -> usize {
         let of_deadlines = self.deadlines.as_deref().map_or(0, FieldDeadlines::logical_bytes);
         self.rows.payload() + self.len() * PAIR_OVERHEAD_BYTES + of_deadlines
     }
 
     /// The heap bytes, including the box that holds the table.
     #[inline]
-    pub fn footprint(&self) -> usize {
+    pub(crate) fn footprint(&self) -> usize {
         self.footprint
     }
 
@@ -64,12 +64,12 @@ impl Table {
         self.footprint = real.min(cap);
     }
 
-    pub fn member_index(&self) -> &dyn MemberIndex {
+    pub(crate) fn member_index(&self) -> &dyn MemberIndex {
         &self.rows
     }
 
     /// The cursor runs over the chunks of the deadlines, and then over those of the rows.
-    pub fn defragment(&mut self, cursor: &mut usize, defrag: &mut Defrag<'_>) -> bool {
+    pub(crate) fn defragment(&mut self, cursor: &mut usize, defrag: &mut Defrag<'_>) -> bool {
         if let (0, Some(deadlines)) = (*cursor, &mut self.deadlines) {
             defrag.boxed(deadlines);
         }
@@ -84,7 +84,7 @@ impl Table {
 
     /// A snapshot's copy. Serializers look fields up only for their deadlines, so it has an index
     /// only if there are any.
-    pub fn share(&mut self, sharing: &mut Sharing<'_>) -> Box<Self> {
+    pub(crate) fn share(&mut self, sharing: &mut Sharing<'_>) -> Box<Self> {
         sharing.copied(BOX_BYTES);
         Box::new(Self {
             rows: self.rows.share(sharing, self.deadlines.is_some()),
@@ -95,40 +95,40 @@ impl Table {
     }
 
     /// Drops rows of a snapshot's copy, unless a lookup may read them.
-    pub fn release_before(&mut self, index: usize) {
+    pub(crate) fn release_before(&mut self, index: usize) {
         if self.deadlines.is_none() {
             self.rows.release_before(index);
         }
     }
 
     #[inline]
-    pub fn get(&self, field: &[u8]) -> Option<&[u8]> {
+    pub(crate) fn get(&self, field: &[u8]) -> Option<&[u8]> {
         Some(self.rows.find(field, hash_of(field)).ok()?.1)
     }
 
     /// The field's position in iteration order.
-    pub fn index(&self, field: &[u8]) -> Option<usize> {
+    pub(crate) fn index(&self, field: &[u8]) -> Option<usize> {
         Some(self.rows.find(field, hash_of(field)).ok()?.0.position)
     }
 
     /// The field and value at `index` in iteration order.
-    pub fn at(&self, index: usize) -> Option<(&[u8], &[u8])> {
+    pub(crate) fn at(&self, index: usize) -> Option<(&[u8], &[u8])> {
         (index < self.len()).then(|| self.rows.pair(index))
     }
 
     /// All fields with their values, in order.
-    pub fn iter(&self) -> Iter<'_> {
+    pub(crate) fn iter(&self) -> Iter<'_> {
         self.range(0..self.len())
     }
 
     /// The pairs at these positions. Precondition: the range is within the table.
-    pub fn range(&self, range: Range<usize>) -> Iter<'_> {
+    pub(crate) fn range(&self, range: Range<usize>) -> Iter<'_> {
         self.rows.range(range)
     }
 
     /// Sets the field, appending it if it is new, and keeps its deadline. Returns whether it is
     /// new.
-    pub fn set(&mut self, field: &[u8], value: &[u8]) -> bool {
+    pub(crate) fn set(&mut self, field: &[u8], value: &[u8]) -> bool {
         let hash = hash_of(field);
         let (place, old) = match self.rows.find(field, hash) {
             Ok(found) => found,
@@ -148,7 +148,7 @@ impl Table {
     }
 
     /// Swaps the field with the one at `index`.
-    pub fn move_to(&mut self, field: &[u8], index: usize) {
+    pub(crate) fn move_to(&mut self, field: &[u8], index: usize) {
         if let Some(old) = self.index(field).filter(|old| *old != index) {
             let marks = [old, index].map(|it| self.deadline_at(it).is_absolute());
             self.unlist(old);
@@ -162,7 +162,7 @@ impl Table {
 
     /// Removes a field with its deadline, and moves the last one into its place. Precondition:
     /// `index < len`.
-    pub fn remove_at(&mut self, index: usize) {
+    pub(crate) fn remove_at(&mut self, index: usize) {
         let last = self.len() - 1;
         self.unlist(index);
         if let Some(deadlines) = &mut self.deadlines
@@ -175,29 +175,33 @@ impl Table {
         self.recount();
     }
 
-    pub fn deadline(&self, field: &[u8]) -> Option<Millis> {
+    pub(crate) fn deadline(&self, field: &[u8]) -> Option<Millis> {
         self.deadlines.as_ref()?;
         Some(self.rows.expiry(self.index(field)?).0).filter(|at_ms| *at_ms != 0)
     }
 
-    pub fn stored_deadline(&self, field: &[u8]) -> StoredDeadline {
+    pub(crate) fn stored_deadline(&self, field: &[u8]) -> StoredDeadline {
         let index = self.deadlines.as_ref().and_then(|_| self.index(field));
         index.map_or(StoredDeadline::NONE, |index| self.deadline_at(index))
     }
 
     /// The deadline at `index` in iteration order. Precondition: `index < len`.
-    pub fn deadline_at(&self, index: usize) -> StoredDeadline {
+    pub(crate) fn deadline_at(&self, index: usize) -> StoredDeadline {
         let Some(deadlines) = &self.deadlines else { return StoredDeadline::NONE };
         let at_ms = self.rows.expiry(index).0;
         StoredDeadline::new(at_ms, at_ms != 0 && deadlines.is_absolute(&self.rows, index))
     }
 
-    pub fn mark_all_absolute(&mut self) {
+    pub(crate) fn mark_all_absolute(&mut self) {
         self.deadlines.iter_mut().for_each(|it| it.mark_all_absolute());
     }
 
     /// Replaces the field's deadline and returns the old time or 0, if the field exists.
-    pub fn replace_deadline(&mut self, field: &[u8], deadline: StoredDeadline) -> Option<Millis> {
+    pub(crate) fn replace_deadline(
+        &mut self,
+        field: &[u8],
+        deadline: StoredDeadline,
+    ) -> Option<Millis> {
         let at_ms = deadline.ms();
         assert!(at_ms < 1 << 48, "invariant: commands and loaders check the deadline");
         let index = self.index(field)?;
@@ -212,28 +216,28 @@ impl Table {
     }
 
     /// The number of fields that have a deadline.
-    pub fn deadline_count(&self) -> usize {
+    pub(crate) fn deadline_count(&self) -> usize {
         self.deadlines.as_deref().map_or(0, FieldDeadlines::len)
     }
 
     /// The earliest deadline, or 0 if there is none.
     #[inline]
-    pub fn first_deadline(&self) -> Millis {
+    pub(crate) fn first_deadline(&self) -> Millis {
         self.deadlines.as_deref().map_or(0, FieldDeadlines::first_ms)
     }
 
     /// The fields that have a deadline, in ascending order.
-    pub fn expiring_fields(&self) -> impl DoubleEndedIterator<Item = (Millis, &[u8])> {
+    pub(crate) fn expiring_fields(&self) -> impl DoubleEndedIterator<Item = (Millis, &[u8])> {
         self.deadlines.iter().flat_map(|it| it.iter()).map(|index| self.rows.expiry(index))
     }
 
     /// The number of fields whose deadline has passed.
-    pub fn due_len(&self, clock_ms: Millis) -> usize {
+    pub(crate) fn due_len(&self, clock_ms: Millis) -> usize {
         self.deadlines.as_ref().map_or(0, |deadlines| deadlines.due_len(&self.rows, clock_ms))
     }
 
     /// The positions of those fields.
-    pub fn due_positions(&self, clock_ms: Millis) -> impl Iterator<Item = usize> {
+    pub(crate) fn due_positions(&self, clock_ms: Millis) -> impl Iterator<Item = usize> {
         self.deadlines.iter().flat_map(|it| it.iter()).take(self.due_len(clock_ms))
     }
 

@@ -6,7 +6,7 @@ use crate::sys::vector::vectorized;
 const BITS: usize = 6;
 const MAX: u32 = (1 << BITS) - 1;
 
-pub const BYTES: usize = REGISTERS * BITS / 8;
+pub(crate) const BYTES: usize = REGISTERS * BITS / 8;
 
 /// Four registers fill three bytes.
 const GROUP_BYTES: usize = 3;
@@ -15,7 +15,7 @@ const GROUPS: usize = REGISTERS / GROUP;
 
 /// Raises a register to at least `value`, and returns whether it changed. Precondition: `registers`
 /// is [`BYTES`] long.
-pub fn raise(registers: &mut [u8], register: usize, value: u8) -> bool {
+pub(crate) fn raise(registers: &mut [u8], register: usize, value: u8) -> bool {
     let at = register / GROUP * GROUP_BYTES;
     let shift = register % GROUP * BITS;
     let group = &mut registers[at..at + GROUP_BYTES];
@@ -31,7 +31,7 @@ pub fn raise(registers: &mut [u8], register: usize, value: u8) -> bool {
 
 /// One byte per register, in one plane for each position within a group. Vector instructions can
 /// convert to and from that without interleaving the bytes.
-pub struct Unpacked(Box<[[u8; GROUPS]; GROUP]>);
+pub(crate) struct Unpacked(Box<[[u8; GROUPS]; GROUP]>);
 
 impl Default for Unpacked {
     fn default() -> Self {
@@ -40,16 +40,16 @@ impl Default for Unpacked {
 }
 
 impl Unpacked {
-    pub fn get(&self, register: usize) -> u8 {
+    pub(crate) fn get(&self, register: usize) -> u8 {
         self.0[register % GROUP][register / GROUP]
     }
 
-    pub fn raise(&mut self, register: usize, value: u8) {
+    pub(crate) fn raise(&mut self, register: usize, value: u8) {
         self.0[register % GROUP][register / GROUP] = value.max(self.get(register));
     }
 
     /// Raises each register to that of `packed`, which must be [`BYTES`] long.
-    pub fn merge_from(&mut self, packed: &[u8]) {
+    pub(crate) fn merge_from(&mut self, packed: &[u8]) {
         vectorized(
             #[inline(always)]
             || merge_from(&mut self.0, packed),
@@ -57,14 +57,14 @@ impl Unpacked {
     }
 
     /// Raises each register of `packed`, which must be [`BYTES`] long.
-    pub fn merge_into(&self, packed: &mut [u8]) {
+    pub(crate) fn merge_into(&self, packed: &mut [u8]) {
         vectorized(
             #[inline(always)]
             || merge_into(&self.0, packed),
         );
     }
 
-    pub fn histogram(&self) -> Histogram {
+    pub(crate) fn histogram(&self) -> Histogram {
         // Most registers have the same few values, whose increments would wait for each other.
         let mut parts = [[0; 64]; 8];
         for values in self.0.as_flattened().as_chunks::<8>().0 {

@@ -25,26 +25,26 @@ pub(in crate::engine) struct Estimates(RefCell<Vec<[Slot; WAYS]>>);
 
 impl Estimates {
     #[inline]
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         self.0.borrow().len() * WAYS * SLOT_BYTES
     }
 
     /// The same as [`estimate`].
-    pub fn of(&self, bytes: &Arc<Vec<u8>>) -> Result<u64, Corrupted> {
+    pub(crate) fn of(&self, bytes: &Arc<Vec<u8>>) -> Result<u64, Corrupted> {
         match self.get(bytes) {
             Some(count) => Ok(count),
             None => estimate(bytes).inspect(|count| self.insert(bytes, *count)),
         }
     }
 
-    pub fn get(&self, bytes: &Arc<Vec<u8>>) -> Option<u64> {
+    pub(crate) fn get(&self, bytes: &Arc<Vec<u8>>) -> Option<u64> {
         let sets = self.0.borrow();
         let slot = sets.get(set_of(bytes))?.iter().find(|it| it.0.as_ptr() == Arc::as_ptr(bytes));
         slot.map(|it| it.1)
     }
 
     /// Replaces the estimate of a buffer that is gone, or else the oldest in the set.
-    pub fn insert(&self, bytes: &Arc<Vec<u8>>, count: u64) {
+    pub(crate) fn insert(&self, bytes: &Arc<Vec<u8>>, count: u64) {
         let mut sets = self.0.borrow_mut();
         sets.resize_with(SETS, Default::default);
         let set = &mut sets[set_of(bytes)];

@@ -35,13 +35,13 @@ const HASH_SEED: u64 = 0xadc8_3b19;
 
 /// The registers are inconsistent with the header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Corrupted;
+pub(crate) struct Corrupted;
 
 /// How many registers have each value.
 type Histogram = [u32; 64];
 
 /// An empty HyperLogLog.
-pub fn empty() -> Vec<u8> {
+pub(crate) fn empty() -> Vec<u8> {
     let mut bytes = MAGIC.to_vec();
     bytes.push(SPARSE);
     bytes.resize(HEADER_BYTES, 0);
@@ -50,7 +50,7 @@ pub fn empty() -> Vec<u8> {
 }
 
 /// Whether a string has a HyperLogLog header and a valid length.
-pub fn is_one(bytes: &[u8]) -> bool {
+pub(crate) fn is_one(bytes: &[u8]) -> bool {
     bytes.len() >= HEADER_BYTES
         && bytes.starts_with(MAGIC)
         && match bytes[ENCODING_AT] {
@@ -61,25 +61,25 @@ pub fn is_one(bytes: &[u8]) -> bool {
 }
 
 /// The number of bytes that [`add`] may have to search, which is 0 for the dense encoding.
-pub fn sparse_len(bytes: &[u8]) -> usize {
+pub(crate) fn sparse_len(bytes: &[u8]) -> usize {
     if bytes.get(ENCODING_AT) == Some(&SPARSE) { bytes.len() } else { 0 }
 }
 
 /// Adds an element and returns whether a register changed. Precondition: [`is_one`].
-pub fn add(bytes: &mut Vec<u8>, element: &[u8]) -> Result<bool, Corrupted> {
+pub(crate) fn add(bytes: &mut Vec<u8>, element: &[u8]) -> Result<bool, Corrupted> {
     let (register, value) = observe(element);
     let mut place = sparse::Place::START;
     raise(bytes, register, value, &mut place)
 }
 
 /// Marks the cached estimate as stale.
-pub fn invalidate(bytes: &mut [u8]) {
+pub(crate) fn invalidate(bytes: &mut [u8]) {
     bytes[OUT_OF_DATE_AT] |= OUT_OF_DATE;
 }
 
 /// The cached estimate if it is valid, or else one computed from the registers. Precondition:
 /// [`is_one`].
-pub fn estimate(bytes: &[u8]) -> Result<u64, Corrupted> {
+pub(crate) fn estimate(bytes: &[u8]) -> Result<u64, Corrupted> {
     if bytes[OUT_OF_DATE_AT] & OUT_OF_DATE == 0 {
         let cached = bytes[ESTIMATE_AT..HEADER_BYTES].try_into();
         return Ok(u64::from_le_bytes(cached.expect("invariant: eight bytes")));
@@ -96,14 +96,14 @@ pub fn estimate(bytes: &[u8]) -> Result<u64, Corrupted> {
 
 /// The register-wise maximum of several HyperLogLogs.
 #[derive(Default)]
-pub struct Union {
+pub(crate) struct Union {
     registers: dense::Unpacked,
     has_dense: bool,
 }
 
 impl Union {
     /// Precondition: [`is_one`].
-    pub fn add(&mut self, bytes: &[u8]) -> Result<(), Corrupted> {
+    pub(crate) fn add(&mut self, bytes: &[u8]) -> Result<(), Corrupted> {
         if bytes[ENCODING_AT] == SPARSE {
             return for_each_nonzero(bytes, |register, value| {
                 self.registers.raise(register, value)
@@ -119,13 +119,13 @@ impl Union {
         self.registers.raise(register, value);
     }
 
-    pub fn estimate(&self) -> u64 {
+    pub(crate) fn estimate(&self) -> u64 {
         estimate_of(&self.registers.histogram())
     }
 
     /// Merges the union into `target`, which becomes dense if any input was dense. Precondition:
     /// [`is_one`].
-    pub fn store(&self, target: &mut Vec<u8>) -> Result<(), Corrupted> {
+    pub(crate) fn store(&self, target: &mut Vec<u8>) -> Result<(), Corrupted> {
         if self.has_dense {
             make_dense(target)?;
         }

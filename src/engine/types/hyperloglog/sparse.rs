@@ -34,7 +34,7 @@ struct Run {
 
 /// Where a run begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub(crate) struct Place {
     /// Position in the whole string.
     at: usize,
     /// The first register of the run.
@@ -42,11 +42,11 @@ pub struct Place {
 }
 
 impl Place {
-    pub const START: Self = Self { at: HEADER_BYTES, first: 0 };
+    pub(crate) const START: Self = Self { at: HEADER_BYTES, first: 0 };
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Raised {
+pub(crate) enum Raised {
     Changed,
     /// The register already had this value or a greater one.
     Same,
@@ -90,7 +90,7 @@ fn run_at(bytes: &[u8], at: usize) -> Option<Run> {
 }
 
 /// Appends a run to `bytes`, unless its length is 0. Precondition: the run is encodable.
-pub fn push_run(bytes: &mut impl Extend<u8>, value: u8, len: usize) {
+pub(crate) fn push_run(bytes: &mut impl Extend<u8>, value: u8, len: usize) {
     let Some(len_less_one) = len.checked_sub(1) else { return };
     if value > 0 {
         bytes.extend([value_run(value, len)]);
@@ -106,7 +106,10 @@ fn value_run(value: u8, len: usize) -> u8 {
 }
 
 /// Calls `visit` with each run's first register, value and length.
-pub fn for_each_run(runs: &[u8], mut visit: impl FnMut(usize, u8, usize)) -> Result<(), Corrupted> {
+pub(crate) fn for_each_run(
+    runs: &[u8],
+    mut visit: impl FnMut(usize, u8, usize),
+) -> Result<(), Corrupted> {
     let (mut at, mut first) = (0, 0);
     while at < runs.len() {
         let run = run_at(runs, at).ok_or(Corrupted)?;
@@ -123,7 +126,7 @@ pub fn for_each_run(runs: &[u8], mut visit: impl FnMut(usize, u8, usize)) -> Res
 /// Raises a register to at least `value`. Precondition: `place` is a run at or before the register.
 /// It is updated to the run before the register's, or to the register's own run if that is the
 /// first.
-pub fn raise(
+pub(crate) fn raise(
     bytes: &mut Vec<u8>,
     register: usize,
     value: u8,

@@ -23,13 +23,13 @@ pub(super) struct Appender<'a> {
 
 impl<'a> Appender<'a> {
     /// An empty array or object, of the kind that `old` has.
-    pub fn like(old: NodeRef<'_>, meter: &'a Meter) -> Self {
+    pub(crate) fn like(old: NodeRef<'_>, meter: &'a Meter) -> Self {
         let kind = if old.is(Kind::Array) { Kind::Array } else { Kind::Object };
         let run = Vec::with_capacity(old.footprint().min(BODY_BYTES_MAX));
         Self { container: Container::new(kind), run, count: 0, meter }
     }
 
-    pub fn push_copy(&mut self, name: &[u8], value: NodeRef<'_>) -> Result<(), Limit> {
+    pub(crate) fn push_copy(&mut self, name: &[u8], value: NodeRef<'_>) -> Result<(), Limit> {
         let NodeRef::Packed(value) = value else {
             charge_copy(value.footprint(), self.meter)?;
             return self.push(name, value.to_node());
@@ -50,7 +50,7 @@ impl<'a> Appender<'a> {
     }
 
     /// Precondition: a container has been paid for.
-    pub fn push(&mut self, name: &[u8], value: Node) -> Result<(), Limit> {
+    pub(crate) fn push(&mut self, name: &[u8], value: Node) -> Result<(), Limit> {
         let NodeRef::Container(nested) = value.borrow() else {
             return self.push_copy(name, value.borrow());
         };
@@ -86,7 +86,7 @@ impl<'a> Appender<'a> {
     }
 
     /// The memory of a packed result is not charged, since it usually ends up in an outer run.
-    pub fn finish(mut self) -> Result<Node, Limit> {
+    pub(crate) fn finish(mut self) -> Result<Node, Limit> {
         if self.container.len() == 0 {
             self.meter.spend(2 + self.count / ITEMS_PER_STEP)?;
             let header = packed::header(self.container.kind(), self.run.len());

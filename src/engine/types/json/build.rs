@@ -13,9 +13,9 @@ use crate::engine::types::containers::chunk::Chunk;
 /// A decoded value.
 #[derive(Clone)]
 pub(super) struct Decoded {
-    pub node: Node,
+    pub(crate) node: Node,
     /// The levels of arrays and objects in it.
-    pub depth: usize,
+    pub(crate) depth: usize,
 }
 
 pub(super) struct Builder<'a> {
@@ -42,7 +42,7 @@ pub(super) struct Open {
 
 impl<'a> Builder<'a> {
     /// `has_room` says whether the value may take that many bytes.
-    pub fn new(input_bytes: usize, has_room: &'a dyn Fn(usize) -> bool) -> Self {
+    pub(crate) fn new(input_bytes: usize, has_room: &'a dyn Fn(usize) -> bool) -> Self {
         let buffer = Vec::with_capacity(input_bytes.min(2 * BODY_BYTES_MAX) + 16);
         Self { buffer, depth: 0, deepest: 0, held_bytes: 0, has_room }
     }
@@ -57,7 +57,7 @@ impl<'a> Builder<'a> {
 
     /// Adds a scalar, or the name of a member.
     #[inline(always)]
-    pub fn scalar(&mut self, value: View<'_>) -> Result<Built, Limit> {
+    pub(crate) fn scalar(&mut self, value: View<'_>) -> Result<Built, Limit> {
         if let View::String(string) = value
             && string.len() > BODY_BYTES_MAX
         {
@@ -70,19 +70,19 @@ impl<'a> Builder<'a> {
     }
 
     /// Precondition: `len` exceeds [`BODY_BYTES_MAX`].
-    pub fn begin_long_string(&mut self, len: usize) -> Result<(), Limit> {
+    pub(crate) fn begin_long_string(&mut self, len: usize) -> Result<(), Limit> {
         self.check(self.held_bytes + len)?;
         self.buffer.reserve_exact(len + 2 * BODY_BYTES_MAX);
         packed::begin_long_string(&mut self.buffer, len);
         Ok(())
     }
 
-    pub fn continue_string(&mut self, bytes: &[u8]) {
+    pub(crate) fn continue_string(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
     }
 
     #[inline]
-    pub fn open(&mut self, kind: Kind) -> Result<Open, Limit> {
+    pub(crate) fn open(&mut self, kind: Kind) -> Result<Open, Limit> {
         if self.depth == DEPTH_MAX {
             return Err(Limit::Depth);
         }
@@ -95,7 +95,7 @@ impl<'a> Builder<'a> {
 
     /// Must be called after each item, with its value.
     #[inline]
-    pub fn end_item(&mut self, open: &mut Open, value: Built) -> Result<(), Limit> {
+    pub(crate) fn end_item(&mut self, open: &mut Open, value: Built) -> Result<(), Limit> {
         let fits = self.buffer.len() - open.body <= BODY_BYTES_MAX;
         if !fits || value.is_some() {
             self.flush(open, value)?;
@@ -130,7 +130,7 @@ impl<'a> Builder<'a> {
     }
 
     #[inline]
-    pub fn close(&mut self, mut open: Open) -> Result<Built, Limit> {
+    pub(crate) fn close(&mut self, mut open: Open) -> Result<Built, Limit> {
         self.depth -= 1;
         let (start, body) = (open.body - HEADER_BYTES, &self.buffer[open.body..]);
         if open.container.is_none() && (open.kind == Kind::Array || !repeats_a_name(body)) {
@@ -152,7 +152,7 @@ impl<'a> Builder<'a> {
         })
     }
 
-    pub fn finish(mut self, value: Built) -> Result<Decoded, Limit> {
+    pub(crate) fn finish(mut self, value: Built) -> Result<Decoded, Limit> {
         let node = match value {
             Some(container) => Node::Container(container),
             None if self.buffer.len() < LONG_BYTES => Node::Packed(self.buffer[..].into()),

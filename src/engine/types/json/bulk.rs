@@ -25,26 +25,26 @@ pub(super) type Change<'a> = dyn FnMut(&mut Editor<'_>, Place, usize) -> Result 
 
 #[derive(Default)]
 pub(super) struct Outcome {
-    pub removed: usize,
+    pub(crate) removed: usize,
     /// A value was selected more than once.
-    pub has_repeats: bool,
+    pub(crate) has_repeats: bool,
     /// A match was inside another.
-    pub has_nested: bool,
+    pub(crate) has_nested: bool,
 }
 
 pub(super) struct Pass<'a> {
-    pub matches: &'a Matches,
-    pub meter: &'a Meter,
+    pub(crate) matches: &'a Matches,
+    pub(crate) meter: &'a Meter,
     /// `None` removes the matches.
-    pub change: Option<&'a mut Change<'a>>,
+    pub(crate) change: Option<&'a mut Change<'a>>,
     /// The change discards a value's items, so matches among them are skipped.
-    pub skips_nested: bool,
-    pub skips_repeats: bool,
-    pub outcome: Outcome,
+    pub(crate) skips_nested: bool,
+    pub(crate) skips_repeats: bool,
+    pub(crate) outcome: Outcome,
 }
 
 impl Pass<'_> {
-    pub fn run(mut self, editor: &mut Editor<'_>) -> Result<Outcome> {
+    pub(crate) fn run(mut self, editor: &mut Editor<'_>) -> Result<Outcome> {
         self.edit_in_place(editor, &Place::default(), self.matches.root())?;
         Ok(self.outcome)
     }

@@ -79,7 +79,7 @@ impl Decoder<'_> {
 #[derive(Default)]
 pub(super) struct Transcoder {
     /// The end of the last piece, which may be an incomplete token.
-    pub unread: Vec<u8>,
+    pub(crate) unread: Vec<u8>,
     open: Vec<Open>,
     is_complete: bool,
 }
@@ -92,7 +92,7 @@ struct Open {
 }
 
 impl Transcoder {
-    pub fn push(&mut self, bytes: &[u8]) -> Result<Vec<u8>> {
+    pub(crate) fn push(&mut self, bytes: &[u8]) -> Result<Vec<u8>> {
         let mut unread = std::mem::take(&mut self.unread);
         unread.extend_from_slice(bytes);
         let (mut input, mut text) = (Input::new(&unread), Vec::new());
@@ -104,7 +104,7 @@ impl Transcoder {
         Ok(text)
     }
 
-    pub fn finish(mut self) -> Result<Vec<u8>> {
+    pub(crate) fn finish(mut self) -> Result<Vec<u8>> {
         let unread = std::mem::take(&mut self.unread);
         let (mut input, mut text) = (Input::new(&unread), Vec::new());
         while !input.is_empty() || !self.is_complete {

@@ -38,7 +38,7 @@ pub(super) struct Container {
 pub(super) struct Part {
     /// The position after its last item.
     end: usize,
-    pub content: Content,
+    pub(crate) content: Content,
 }
 
 #[derive(Clone, Debug)]
@@ -62,12 +62,12 @@ impl Content {
 }
 
 impl Container {
-    pub fn new(kind: Kind) -> Self {
+    pub(crate) fn new(kind: Kind) -> Self {
         Self { kind, ..Self::default() }
     }
 
     /// Precondition: the items make a valid run, or there are none.
-    pub fn of_run(items: packed::Items<'_>) -> Self {
+    pub(crate) fn of_run(items: packed::Items<'_>) -> Self {
         let mut container = Self::new(items.kind);
         if !items.rest.is_empty() {
             container.push_part(items.count(), Content::Run(Chunk::new(items.rest.into())));
@@ -75,7 +75,7 @@ impl Container {
         container
     }
 
-    pub fn of_item(kind: Kind, name: &[u8], value: Node) -> Self {
+    pub(crate) fn of_item(kind: Kind, name: &[u8], value: Node) -> Self {
         let mut container = Self::new(kind);
         match value {
             Node::Packed(value) => container.push_packed(name, &value),
@@ -84,7 +84,7 @@ impl Container {
         container
     }
 
-    pub fn into_node(mut self: Box<Self>) -> Node {
+    pub(crate) fn into_node(mut self: Box<Self>) -> Node {
         if self.nested_bytes > 0 || self.run_bytes > BODY_BYTES_MAX {
             self.review_index();
             return Node::Container(self);
@@ -95,20 +95,20 @@ impl Container {
         Node::Packed(bytes.into())
     }
 
-    pub fn kind(&self) -> Kind {
+    pub(crate) fn kind(&self) -> Kind {
         self.kind
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.start(self.parts.len())
     }
 
-    pub fn parts(&self) -> &[Part] {
+    pub(crate) fn parts(&self) -> &[Part] {
         &self.parts
     }
 
     /// An eighth is added to the runs for their rounding and their places in the directory.
-    pub fn footprint(&self) -> usize {
+    pub(crate) fn footprint(&self) -> usize {
         let index = if self.needs_index() { INDEX_BYTES + self.len() * POSITION_BYTES } else { 0 };
         CONTAINER_BYTES + self.run_bytes + self.run_bytes / 8 + self.nested_bytes + index
     }
@@ -135,7 +135,7 @@ impl Container {
         self.run_bytes += run.len();
     }
 
-    pub fn items_from(&self, position: usize) -> Items<'_> {
+    pub(crate) fn items_from(&self, position: usize) -> Items<'_> {
         let part = self.part_of(position);
         let (run, parts) = match self.run(part) {
             Some(run) => (run.skipping(position - self.start(part)), &self.parts[part + 1..]),
@@ -144,7 +144,7 @@ impl Container {
         Items { run, parts: parts.iter() }
     }
 
-    pub fn member(&self, name: &[u8]) -> Option<(usize, NodeRef<'_>)> {
+    pub(crate) fn member(&self, name: &[u8]) -> Option<(usize, NodeRef<'_>)> {
         let Some(index) = &self.index else { return self.items_from(0).find_member(name) };
         index.search(hash_of(name)).find_map(|position| {
             let (found, value) = self.items_from(position).next()?;
@@ -157,7 +157,7 @@ impl Container {
     }
 
     /// The length of the other names that may be hashed when a member is added or removed.
-    pub fn rehashed_bytes(&self) -> usize {
+    pub(crate) fn rehashed_bytes(&self) -> usize {
         let may_get_index = (UNINDEXED_LEN_MAX..=UNINDEXED_LEN_MAX + 1).contains(&self.len());
         let first = if may_get_index { 0 } else { self.len().saturating_sub(1) };
         self.items_from(first).map(|(name, _)| name.len()).sum()
@@ -182,7 +182,7 @@ impl Container {
     }
 
     /// It does not update the index.
-    pub fn push_part(&mut self, count: usize, content: Content) {
+    pub(crate) fn push_part(&mut self, count: usize, content: Content) {
         let ((run_bytes, nested_bytes), end) = (content.sizes(), self.len() + count);
         self.run_bytes += run_bytes;
         self.nested_bytes += nested_bytes;
@@ -209,7 +209,7 @@ impl Container {
     }
 
     /// Appends an item with a packed value, or replaces the value of the member with that name.
-    pub fn put_packed(&mut self, name: &[u8], value: &[u8]) {
+    pub(crate) fn put_packed(&mut self, name: &[u8], value: &[u8]) {
         match self.position_for(name) {
             Some(position) => self.edit(position, |old| *old = Node::Packed(value.into())),
             None => self.push_packed(name, value),
@@ -217,7 +217,7 @@ impl Container {
     }
 
     /// Like [`Container::put_packed`], for any value.
-    pub fn put(&mut self, name: &[u8], value: Node) {
+    pub(crate) fn put(&mut self, name: &[u8], value: Node) {
         if let Node::Packed(value) = &value {
             return self.put_packed(name, value);
         }
@@ -228,7 +228,7 @@ impl Container {
     }
 
     /// Like [`Container::put_packed`] for each item of a run. A long item keeps its allocation.
-    pub fn put_run(&mut self, run: Chunk<Box<[u8]>>) {
+    pub(crate) fn put_run(&mut self, run: Chunk<Box<[u8]>>) {
         let name = packed::split_name(self.kind, &run).0;
         if run.len() > BODY_BYTES_MAX && self.position_for(name).is_none() {
             return self.push_part(1, Content::Run(run));
@@ -239,7 +239,7 @@ impl Container {
     }
 
     /// Moves the items of an array or object of the same kind into this one.
-    pub fn put_all(&mut self, other: Node) {
+    pub(crate) fn put_all(&mut self, other: Node) {
         let Node::Container(other) = other else {
             return other.borrow().items().for_each(|(name, value)| {
                 let NodeRef::Packed(value) = value else { unreachable!("inside a packed value") };
@@ -268,7 +268,7 @@ impl Container {
     }
 
     /// Changes the value of an item.
-    pub fn edit<T>(&mut self, position: usize, change: impl FnOnce(&mut Node) -> T) -> T {
+    pub(crate) fn edit<T>(&mut self, position: usize, change: impl FnOnce(&mut Node) -> T) -> T {
         let part = self.part_of(position);
         let content = &mut self.parts[part].content;
         let (_, old_bytes) = content.sizes();
@@ -290,7 +290,7 @@ impl Container {
     }
 
     /// Removes a member and returns it. As in RedisJSON, the last member takes its place.
-    pub fn remove_member(&mut self, position: usize) -> Self {
+    pub(crate) fn remove_member(&mut self, position: usize) -> Self {
         let last = self.len() - 1;
         let hashes = self.hash_at(position).zip(self.hash_at(last));
         if let Some((index, (removed, moved))) = self.index.as_mut().zip(hashes) {
@@ -304,7 +304,7 @@ impl Container {
     }
 
     /// The inverse of [`Container::remove_member`]. Precondition: the name is new.
-    pub fn insert_member(&mut self, position: usize, mut member: Self) {
+    pub(crate) fn insert_member(&mut self, position: usize, mut member: Self) {
         let len = self.len();
         if position != len {
             member = self.splice(position..position + 1, member);
@@ -321,7 +321,7 @@ impl Container {
     }
 
     /// Replaces a range of items, and returns them. It does not update the index.
-    pub fn splice(&mut self, range: Range<usize>, new: Self) -> Self {
+    pub(crate) fn splice(&mut self, range: Range<usize>, new: Self) -> Self {
         let growth = new.len().wrapping_sub(range.len());
         let (removed, parts) = match self.splice_in_run(&range, &new) {
             Some((removed, part)) => {
@@ -406,7 +406,7 @@ impl Container {
     }
 
     /// A snapshot's copy, which shares the runs and has no index.
-    pub fn share(&mut self, sharing: &mut Sharing<'_>) -> Self {
+    pub(crate) fn share(&mut self, sharing: &mut Sharing<'_>) -> Self {
         sharing.copied(CONTAINER_BYTES + size_of_val(&self.parts[..]));
         let parts = self.parts.iter_mut().map(|part| {
             let content = match &mut part.content {
@@ -425,7 +425,7 @@ impl Container {
 
     /// Drops the runs among the first `count` [pieces](super::pieces), and subtracts those of this
     /// container from it. Only later pieces can then be read.
-    pub fn release(&mut self, count: &mut usize) {
+    pub(crate) fn release(&mut self, count: &mut usize) {
         *count = count.saturating_sub(1);
         for part in &mut self.parts {
             match &mut part.content {
@@ -439,7 +439,7 @@ impl Container {
     }
 
     /// Relocates the blocks for which `is_due` returns true. It is called once for each, in order.
-    pub fn defragment(
+    pub(crate) fn defragment(
         self: &mut Box<Self>,
         defrag: &mut Defrag<'_>,
         is_due: &mut impl FnMut(&Defrag<'_>) -> bool,
@@ -482,11 +482,11 @@ pub(super) struct Items<'a> {
 
 impl<'a> Items<'a> {
     #[inline]
-    pub fn of_run(run: packed::Items<'a>) -> Self {
+    pub(crate) fn of_run(run: packed::Items<'a>) -> Self {
         Self { run, parts: slice::Iter::default() }
     }
 
-    pub fn find_member(self, name: &[u8]) -> Option<(usize, NodeRef<'a>)> {
+    pub(crate) fn find_member(self, name: &[u8]) -> Option<(usize, NodeRef<'a>)> {
         self.enumerate().find_map(|(at, (found, value))| (found == name).then_some((at, value)))
     }
 }

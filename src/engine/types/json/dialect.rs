@@ -63,10 +63,10 @@ impl Fix {
 
 impl Dialect {
     /// For a source that does not report its module.
-    pub const ASSUMED: Self = Self::RedisJson(80800);
+    pub(crate) const ASSUMED: Self = Self::RedisJson(80800);
 
     /// The dialect of a module, as MODULE LIST names it.
-    pub fn of_module(name: &[u8], version: u32) -> Option<Self> {
+    pub(crate) fn of_module(name: &[u8], version: u32) -> Option<Self> {
         match name {
             b"ReJSON" => Some(Self::RedisJson(version)),
             b"json" => Some(Self::ValkeyJson),

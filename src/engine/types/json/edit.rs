@@ -34,12 +34,12 @@ pub(super) struct Place {
 }
 
 impl Place {
-    pub fn depth(&self) -> usize {
+    pub(crate) fn depth(&self) -> usize {
         self.levels_above + self.positions.len()
     }
 
     /// The place of an item of the value `parent`, which is here.
-    pub fn enter(mut self, parent: NodeRef<'_>, position: usize, name: &[u8]) -> Self {
+    pub(crate) fn enter(mut self, parent: NodeRef<'_>, position: usize, name: &[u8]) -> Self {
         self.positions.push(position as u32);
         self.steps += LEVEL_STEPS + parent.seek_steps() + name.len() / COPIED_BYTES_PER_STEP;
         self
@@ -65,7 +65,7 @@ enum Change {
 
 impl Edit {
     /// Returns the inverse.
-    pub fn apply(self, root: &mut Node) -> Self {
+    pub(crate) fn apply(self, root: &mut Node) -> Self {
         let change = self.change.apply(root, &self.place.positions);
         Self { place: self.place, change }
     }
@@ -104,7 +104,7 @@ impl Change {
 /// Makes the changes of one command, within its limits.
 pub(super) struct Editor<'a> {
     document: &'a mut Json,
-    pub meter: &'a Meter,
+    pub(crate) meter: &'a Meter,
     inverses: SmallVec<[Edit; 1]>,
     is_touched: bool,
     is_draft: bool,
@@ -117,7 +117,7 @@ impl<'a> Editor<'a> {
 
     /// Changes a value that is to be stored `depth` levels below a root. It is dropped if `edit`
     /// fails, so no inverses are kept.
-    pub fn draft<E>(
+    pub(crate) fn draft<E>(
         value: Node,
         depth: usize,
         meter: &Meter,
@@ -130,7 +130,7 @@ impl<'a> Editor<'a> {
     }
 
     /// Keeps the changes only if `edit` succeeds. Also returns whether there were any.
-    pub fn run<T, E>(
+    pub(crate) fn run<T, E>(
         document: &'a mut Json,
         meter: &'a Meter,
         edit: impl FnOnce(&mut Self) -> Result<T, E>,
@@ -151,7 +151,7 @@ impl<'a> Editor<'a> {
     }
 
     /// Finds out whether `edit` would succeed, and reverts its changes.
-    pub fn rehearse<T, E>(
+    pub(crate) fn rehearse<T, E>(
         document: &'a mut Json,
         meter: &'a Meter,
         edit: impl FnOnce(&mut Self) -> Result<T, E>,
@@ -163,16 +163,16 @@ impl<'a> Editor<'a> {
     }
 
     /// Makes the command count as a change, even if it makes none.
-    pub fn touch(&mut self) {
+    pub(crate) fn touch(&mut self) {
         self.is_touched = true;
     }
 
-    pub fn root(&self) -> NodeRef<'_> {
+    pub(crate) fn root(&self) -> NodeRef<'_> {
         self.document.root()
     }
 
     /// The value at an address, unless an earlier change has removed it.
-    pub fn find(
+    pub(crate) fn find(
         &self,
         address: &[Step],
         dialect: Dialect,
@@ -197,26 +197,26 @@ impl<'a> Editor<'a> {
     }
 
     /// The value at a place.
-    pub fn at(&self, place: &Place) -> NodeRef<'_> {
+    pub(crate) fn at(&self, place: &Place) -> NodeRef<'_> {
         let mut positions = place.positions.iter();
         let found = positions.try_fold(self.root(), |value, at| value.at(*at as usize));
         found.expect("invariant: the place holds")
     }
 
     /// Like [`Editor::at`], but charges for getting there.
-    pub fn seek(&self, place: &Place) -> Result<NodeRef<'_>, Limit> {
+    pub(crate) fn seek(&self, place: &Place) -> Result<NodeRef<'_>, Limit> {
         self.meter.spend(place.steps / 2).map(|()| self.at(place))
     }
 
     /// The place of a member of the object at `place`.
-    pub fn member(&self, place: &Place, name: &[u8]) -> Result<Option<Place>, Limit> {
+    pub(crate) fn member(&self, place: &Place, name: &[u8]) -> Result<Option<Place>, Limit> {
         let object = self.seek(place)?;
         let found = object.member(name, self.meter)?;
         Ok(found.map(|(position, _)| place.clone().enter(object, position, name)))
     }
 
     /// Charges for a copy of a value, and makes it.
-    pub fn copy(&self, value: NodeRef<'_>) -> Result<Node, Limit> {
+    pub(crate) fn copy(&self, value: NodeRef<'_>) -> Result<Node, Limit> {
         charge_copy(value.footprint(), self.meter)?;
         Ok(value.to_node())
     }
@@ -253,12 +253,12 @@ impl<'a> Editor<'a> {
         }
     }
 
-    pub fn replace(&mut self, place: Place, value: Node) -> Result<(), Limit> {
+    pub(crate) fn replace(&mut self, place: Place, value: Node) -> Result<(), Limit> {
         self.apply(place, Change::Replace(value))
     }
 
     /// Precondition: there is an array at the place, and it has the range.
-    pub fn splice(
+    pub(crate) fn splice(
         &mut self,
         place: Place,
         range: Range<usize>,
@@ -271,7 +271,7 @@ impl<'a> Editor<'a> {
     }
 
     /// Removes the element or member at a place, which must not be the root.
-    pub fn remove(&mut self, mut place: Place) -> Result<(), Limit> {
+    pub(crate) fn remove(&mut self, mut place: Place) -> Result<(), Limit> {
         let position = place.positions.pop().expect("invariant: not the root") as usize;
         match self.at(&place).is(Kind::Array) {
             true => self.splice(place, position..position + 1, Container::new(Kind::Array)),
@@ -280,7 +280,12 @@ impl<'a> Editor<'a> {
     }
 
     /// Precondition: there is an object at the place, and it has no member of that name.
-    pub fn add_member(&mut self, place: Place, name: &[u8], value: Node) -> Result<(), Limit> {
+    pub(crate) fn add_member(
+        &mut self,
+        place: Place,
+        name: &[u8],
+        value: Node,
+    ) -> Result<(), Limit> {
         charge_copy(name.len(), self.meter)?;
         let position = self.at(&place).len();
         let member = Container::of_item(Kind::Object, name, value);
@@ -288,7 +293,7 @@ impl<'a> Editor<'a> {
     }
 
     /// Applies a merge patch (RFC 7396).
-    pub fn merge(&mut self, place: &Place, patch: NodeRef<'_>) -> Result<(), Limit> {
+    pub(crate) fn merge(&mut self, place: &Place, patch: NodeRef<'_>) -> Result<(), Limit> {
         self.meter.spend(1 + place.steps / 2)?;
         if !patch.is(Kind::Object) || !self.at(place).is(Kind::Object) {
             if !self.removes_members(patch)? {

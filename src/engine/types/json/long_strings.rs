@@ -28,7 +28,7 @@ pub(super) struct Literals<'a> {
 
 impl<'a> Literals<'a> {
     /// Also returns the text with empty strings in their place.
-    pub fn extract(text: &'a str) -> (Self, Cow<'a, str>) {
+    pub(crate) fn extract(text: &'a str) -> (Self, Cow<'a, str>) {
         let (mut found, mut rest) = (Self::default(), String::new());
         if text.len() < LONG_BYTES {
             return (found, text.into());
@@ -54,7 +54,7 @@ impl<'a> Literals<'a> {
 
     /// Must be called for each string in turn. Returns its text if that was extracted.
     #[inline]
-    pub fn take(&mut self) -> Option<&'a str> {
+    pub(crate) fn take(&mut self) -> Option<&'a str> {
         self.seen += 1;
         self.long.pop_front_if(|it| it.0 == self.seen).map(|it| it.1)
     }

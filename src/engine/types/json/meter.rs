@@ -39,47 +39,47 @@ pub(super) struct Meter {
 
 impl Meter {
     /// Takes what the request has left. Its steps are `u64::MAX` if it must not be refused.
-    pub fn new(steps_max: u64, room: usize) -> Self {
+    pub(crate) fn new(steps_max: u64, room: usize) -> Self {
         Self { steps: Cell::new(0), steps_max, room: Cell::new(room) }
     }
 
-    pub fn unlimited() -> Self {
+    pub(crate) fn unlimited() -> Self {
         Self::new(u64::MAX, usize::MAX)
     }
 
-    pub fn spent(&self) -> u64 {
+    pub(crate) fn spent(&self) -> u64 {
         self.steps.get().min(self.steps_max)
     }
 
     #[inline]
-    pub fn spend(&self, steps: usize) -> Result<(), Limit> {
+    pub(crate) fn spend(&self, steps: usize) -> Result<(), Limit> {
         self.steps.set(self.steps.get().saturating_add(steps as u64));
         if self.steps.get() <= self.steps_max { Ok(()) } else { Err(Limit::RequestWork) }
     }
 
     #[inline]
-    pub fn spend_on_text(&self, bytes: usize) -> Result<(), Limit> {
+    pub(crate) fn spend_on_text(&self, bytes: usize) -> Result<(), Limit> {
         self.spend(1 + bytes / TEXT_BYTES_PER_STEP)
     }
 
     /// The length of text for which there are steps left.
-    pub fn text_left(&self) -> usize {
+    pub(crate) fn text_left(&self) -> usize {
         let steps = usize::try_from(self.steps_max - self.spent()).unwrap_or(usize::MAX);
         steps.saturating_mul(TEXT_BYTES_PER_STEP)
     }
 
-    pub fn room(&self) -> usize {
+    pub(crate) fn room(&self) -> usize {
         self.room.get()
     }
 
     /// For memory that is needed only briefly.
-    pub fn check_room(&self, bytes: usize) -> Result<(), Limit> {
+    pub(crate) fn check_room(&self, bytes: usize) -> Result<(), Limit> {
         if bytes <= self.room() { Ok(()) } else { Err(Limit::Memory) }
     }
 
     /// Reserves memory for the rest of the command.
     #[inline]
-    pub fn allocate(&self, bytes: usize) -> Result<(), Limit> {
+    pub(crate) fn allocate(&self, bytes: usize) -> Result<(), Limit> {
         self.room.set(self.room.get().checked_sub(bytes).ok_or(Limit::Memory)?);
         Ok(())
     }

@@ -32,13 +32,13 @@ pub(super) enum Equality {
 
 impl Node {
     /// An array or object is empty.
-    pub fn scalar(value: View<'_>) -> Self {
+    pub(crate) fn scalar(value: View<'_>) -> Self {
         let mut bytes = Vec::new();
         packed::write(&mut bytes, value);
         Self::Packed(bytes.into())
     }
 
-    pub fn borrow(&self) -> NodeRef<'_> {
+    pub(crate) fn borrow(&self) -> NodeRef<'_> {
         match self {
             Self::Packed(bytes) => NodeRef::Packed(bytes),
             Self::Container(container) => NodeRef::Container(container),
@@ -46,7 +46,7 @@ impl Node {
     }
 
     /// Changes the items of an array or object. A packed one is a container meanwhile.
-    pub fn open<T>(&mut self, change: impl FnOnce(&mut Container) -> T) -> T {
+    pub(crate) fn open<T>(&mut self, change: impl FnOnce(&mut Container) -> T) -> T {
         let mut container = match std::mem::take(self) {
             Self::Packed(bytes) => Box::new(Container::of_run(packed::Items::of(&bytes))),
             Self::Container(container) => container,
@@ -57,7 +57,7 @@ impl Node {
     }
 
     /// Changes the last item `depth` levels below this value, if that is an array or object.
-    pub fn open_last<T>(
+    pub(crate) fn open_last<T>(
         &mut self,
         depth: usize,
         change: impl FnOnce(&mut Container) -> Option<T>,
@@ -81,7 +81,7 @@ impl Default for Node {
 }
 
 impl<'a> NodeRef<'a> {
-    pub fn to_node(self) -> Node {
+    pub(crate) fn to_node(self) -> Node {
         match self {
             Self::Packed(bytes) => Node::Packed(bytes.into()),
             Self::Container(container) => Node::Container(Box::new(container.clone())),
@@ -89,7 +89,7 @@ impl<'a> NodeRef<'a> {
     }
 
     #[inline]
-    pub fn view(self) -> View<'a> {
+    pub(crate) fn view(self) -> View<'a> {
         match self {
             Self::Packed(bytes) => packed::view(bytes),
             Self::Container(container) => View::Container(container.kind()),
@@ -97,11 +97,11 @@ impl<'a> NodeRef<'a> {
     }
 
     #[inline]
-    pub fn is(self, kind: Kind) -> bool {
+    pub(crate) fn is(self, kind: Kind) -> bool {
         self.view() == View::Container(kind)
     }
 
-    pub fn footprint(self) -> usize {
+    pub(crate) fn footprint(self) -> usize {
         match self {
             Self::Packed(bytes) => allocated(bytes.len()),
             Self::Container(container) => container.footprint(),
@@ -109,7 +109,7 @@ impl<'a> NodeRef<'a> {
     }
 
     /// The number of items. A scalar has none.
-    pub fn len(self) -> usize {
+    pub(crate) fn len(self) -> usize {
         match self {
             Self::Packed(bytes) => packed::Items::of(bytes).count(),
             Self::Container(container) => container.len(),
@@ -117,12 +117,12 @@ impl<'a> NodeRef<'a> {
     }
 
     #[inline]
-    pub fn items(self) -> Items<'a> {
+    pub(crate) fn items(self) -> Items<'a> {
         self.items_from(0)
     }
 
     #[inline]
-    pub fn items_from(self, position: usize) -> Items<'a> {
+    pub(crate) fn items_from(self, position: usize) -> Items<'a> {
         match self {
             Self::Packed(bytes) => Items::of_run(packed::Items::of(bytes).skipping(position)),
             Self::Container(container) => container.items_from(position),
@@ -130,17 +130,17 @@ impl<'a> NodeRef<'a> {
     }
 
     /// The value of an item.
-    pub fn at(self, position: usize) -> Option<Self> {
+    pub(crate) fn at(self, position: usize) -> Option<Self> {
         self.items_from(position).next().map(|(_, value)| value)
     }
 
     /// The name and the value of an item that exists.
-    pub fn item(self, position: usize) -> (&'a [u8], Self) {
+    pub(crate) fn item(self, position: usize) -> (&'a [u8], Self) {
         self.items_from(position).next().expect("invariant: in range")
     }
 
     /// The position and value of a member, if this is an object that has it.
-    pub fn member(self, name: &[u8], meter: &Meter) -> Result<Option<(usize, Self)>, Limit> {
+    pub(crate) fn member(self, name: &[u8], meter: &Meter) -> Result<Option<(usize, Self)>, Limit> {
         if !self.is(Kind::Object) {
             return Ok(None);
         }
@@ -153,7 +153,7 @@ impl<'a> NodeRef<'a> {
 
     /// The work of finding one item, or of counting them.
     #[inline]
-    pub fn seek_steps(self) -> usize {
+    pub(crate) fn seek_steps(self) -> usize {
         let bytes = match self {
             Self::Packed(bytes) => packed::Items::of(bytes).rest.len(),
             Self::Container(_) => BODY_BYTES_MAX,
@@ -162,7 +162,7 @@ impl<'a> NodeRef<'a> {
     }
 
     /// The order of members does not matter.
-    pub fn equals(
+    pub(crate) fn equals(
         self,
         other: NodeRef<'_>,
         how: Equality,

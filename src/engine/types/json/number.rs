@@ -27,7 +27,7 @@ impl From<u64> for Number {
 }
 
 impl Number {
-    pub fn to_f64(self) -> f64 {
+    pub(crate) fn to_f64(self) -> f64 {
         match self {
             Self::Integer(number) => number as f64,
             Self::Unsigned(number) => number as f64,
@@ -36,7 +36,7 @@ impl Number {
     }
 
     /// RedisJSON compares as floats unless both fit an `i64`.
-    pub fn compare(self, other: Self, dialect: Dialect) -> Option<Ordering> {
+    pub(crate) fn compare(self, other: Self, dialect: Dialect) -> Option<Ordering> {
         if let (Self::Integer(one), Self::Integer(other)) = (self, other) {
             return Some(one.cmp(&other));
         }
@@ -52,7 +52,7 @@ impl Number {
         }
     }
 
-    pub fn apply(
+    pub(crate) fn apply(
         self,
         operation: Operation,
         operand: Self,
@@ -86,20 +86,20 @@ impl Number {
 /// A binary floating-point format of IEEE 754.
 #[derive(Clone, Copy)]
 pub(super) struct Precision {
-    pub name: &'static str,
+    pub(crate) name: &'static str,
     /// The stored bits of the significand.
     fraction_bits: i32,
     exponent_max: i32,
 }
 
 impl Precision {
-    pub const HALF: Self = Self { name: "F16", fraction_bits: 10, exponent_max: 15 };
-    pub const BFLOAT: Self = Self { name: "BF16", fraction_bits: 7, exponent_max: 127 };
-    pub const SINGLE: Self = Self { name: "F32", fraction_bits: 23, exponent_max: 127 };
-    pub const DOUBLE: Self = Self { name: "F64", fraction_bits: 52, exponent_max: 1023 };
+    pub(crate) const HALF: Self = Self { name: "F16", fraction_bits: 10, exponent_max: 15 };
+    pub(crate) const BFLOAT: Self = Self { name: "BF16", fraction_bits: 7, exponent_max: 127 };
+    pub(crate) const SINGLE: Self = Self { name: "F32", fraction_bits: 23, exponent_max: 127 };
+    pub(crate) const DOUBLE: Self = Self { name: "F64", fraction_bits: 52, exponent_max: 1023 };
 
     /// The nearest number of this format, or `None` if it is out of range.
-    pub fn round(self, number: f64) -> Option<f64> {
+    pub(crate) fn round(self, number: f64) -> Option<f64> {
         if self.fraction_bits == Self::DOUBLE.fraction_bits {
             return Some(number);
         }

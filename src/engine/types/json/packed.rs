@@ -162,14 +162,14 @@ pub(super) fn split_name(kind: Kind, bytes: &[u8]) -> (&[u8], &[u8]) {
 /// Yields the name and the value of each item.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Items<'a> {
-    pub kind: Kind,
-    pub rest: &'a [u8],
+    pub(crate) kind: Kind,
+    pub(crate) rest: &'a [u8],
 }
 
 impl<'a> Items<'a> {
     /// A scalar has no items.
     #[inline]
-    pub fn of(value: &'a [u8]) -> Self {
+    pub(crate) fn of(value: &'a [u8]) -> Self {
         match value[0] {
             ARRAY..OBJECT => Self { kind: Kind::Array, rest: &value[HEADER_BYTES..] },
             OBJECT..LONG_STRING => Self { kind: Kind::Object, rest: &value[HEADER_BYTES..] },
@@ -178,7 +178,7 @@ impl<'a> Items<'a> {
     }
 
     #[inline]
-    pub fn skipping(mut self, count: usize) -> Self {
+    pub(crate) fn skipping(mut self, count: usize) -> Self {
         self.by_ref().take(count).for_each(drop);
         self
     }

@@ -30,7 +30,7 @@ enum State {
 #[derive(Default)]
 pub(in crate::engine) struct Splitter {
     /// The bodies of the finished payloads.
-    pub parts: VecDeque<Vec<u8>>,
+    pub(crate) parts: VecDeque<Vec<u8>>,
     part_bytes: usize,
     transcoder: Option<Transcoder>,
     state: State,
@@ -42,7 +42,7 @@ pub(in crate::engine) struct Splitter {
 
 impl Splitter {
     /// `None` unless the module values with this id are documents.
-    pub fn new(id: u64, part_bytes: usize) -> Option<Self> {
+    pub(crate) fn new(id: u64, part_bytes: usize) -> Option<Self> {
         let is = |version| id == module::id(Json::NAME, version);
         let transcoder = is(CBOR_VERSION).then(Transcoder::default);
         let is_known = transcoder.is_some() || is(TEXT_VERSION);
@@ -50,17 +50,17 @@ impl Splitter {
     }
 
     /// Takes the next bytes of the encoded document.
-    pub fn push(&mut self, bytes: &[u8]) -> Result<()> {
+    pub(crate) fn push(&mut self, bytes: &[u8]) -> Result<()> {
         let converted = self.transcoder.as_mut().map(|it| it.push(bytes)).transpose()?;
         self.scan(converted.as_deref().unwrap_or(bytes))
     }
 
     /// The size of the unfinished part, which the caller must limit: a string is not split.
-    pub fn buffered_bytes(&self) -> usize {
+    pub(crate) fn buffered_bytes(&self) -> usize {
         self.text.len() + self.transcoder.as_ref().map_or(0, |it| it.unread.len())
     }
 
-    pub fn finish(&mut self) -> Result<()> {
+    pub(crate) fn finish(&mut self) -> Result<()> {
         if let Some(transcoder) = self.transcoder.take() {
             self.scan(&transcoder.finish()?)?;
         }

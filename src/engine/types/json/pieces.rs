@@ -13,7 +13,7 @@ use crate::engine::base::rdb::Writer;
 #[derive(Clone, Copy)]
 pub(super) struct Piece<'a> {
     /// The number of containers around it.
-    pub depth: usize,
+    pub(crate) depth: usize,
     /// The kind of the innermost one.
     parent: Kind,
     is_first: bool,
@@ -67,7 +67,7 @@ pub(super) fn text_bytes(value: NodeRef<'_>) -> usize {
 
 impl Piece<'_> {
     /// Writes its part of the document's text.
-    pub fn write(self, out: &mut Writer) {
+    pub(crate) fn write(self, out: &mut Writer) {
         if let Shape::Run(run) = self.shape
             && run.len() >= LONG_BYTES
             && let (name, value) = packed::split_name(self.parent, run)
@@ -81,7 +81,7 @@ impl Piece<'_> {
 
     /// A valid JSON text: the root, or else an array or object with the items to append to the
     /// parent. A container that the piece starts is empty. The end of a container has no such text.
-    pub fn whole_text(self) -> Option<Vec<u8>> {
+    pub(crate) fn whole_text(self) -> Option<Vec<u8>> {
         let end: &[u8] = match self.shape {
             Shape::Run(_) => b"",
             Shape::Open(_, kind) => brackets(kind)[1],

@@ -8,9 +8,9 @@ use super::packed::{Kind, View};
 /// The formatting options of JSON.GET.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Style<'a> {
-    pub indent: &'a [u8],
-    pub newline: &'a [u8],
-    pub space: &'a [u8],
+    pub(crate) indent: &'a [u8],
+    pub(crate) newline: &'a [u8],
+    pub(crate) space: &'a [u8],
 }
 
 /// The text would exceed its limit.
@@ -72,14 +72,14 @@ impl<'a> Printer<'a> {
     }
 
     /// Spares small values the first few reallocations.
-    pub fn expect(&mut self, value: NodeRef<'_>) {
+    pub(crate) fn expect(&mut self, value: NodeRef<'_>) {
         if let NodeRef::Packed(bytes) = value {
             self.text.reserve((bytes.len() * 3 / 2 + 16).min(self.bytes_max));
         }
     }
 
     #[inline(always)]
-    pub fn raw(&mut self, bytes: &[u8]) -> Result<(), Full> {
+    pub(crate) fn raw(&mut self, bytes: &[u8]) -> Result<(), Full> {
         if self.text.len() + bytes.len() > self.bytes_max {
             return Err(Full);
         }
@@ -87,7 +87,7 @@ impl<'a> Printer<'a> {
         Ok(())
     }
 
-    pub fn value(&mut self, value: NodeRef<'_>) -> Result<(), Full> {
+    pub(crate) fn value(&mut self, value: NodeRef<'_>) -> Result<(), Full> {
         match value.view() {
             View::Null => self.raw(b"null"),
             View::Boolean(true) => self.raw(b"true"),
@@ -98,7 +98,7 @@ impl<'a> Printer<'a> {
         }
     }
 
-    pub fn number(&mut self, number: Number) -> Result<(), Full> {
+    pub(crate) fn number(&mut self, number: Number) -> Result<(), Full> {
         match number {
             Number::Integer(it) => self.raw(itoa::Buffer::new().format(it).as_bytes()),
             Number::Unsigned(it) => self.raw(itoa::Buffer::new().format(it).as_bytes()),
@@ -108,7 +108,7 @@ impl<'a> Printer<'a> {
 
     /// Prints an array or object, whose values `write` prints.
     #[inline]
-    pub fn container<'n, T>(
+    pub(crate) fn container<'n, T>(
         &mut self,
         kind: Kind,
         items: impl Iterator<Item = (&'n [u8], T)>,
@@ -130,7 +130,7 @@ impl<'a> Printer<'a> {
     }
 
     /// Prints an array whose elements `write` prints.
-    pub fn array<T>(
+    pub(crate) fn array<T>(
         &mut self,
         elements: impl IntoIterator<Item = T>,
         write: impl FnMut(&mut Self, T) -> Result<(), Full>,
@@ -140,7 +140,12 @@ impl<'a> Printer<'a> {
 
     /// Prints what precedes the value of an item.
     #[inline]
-    pub fn begin_item(&mut self, kind: Kind, name: &[u8], is_first: bool) -> Result<(), Full> {
+    pub(crate) fn begin_item(
+        &mut self,
+        kind: Kind,
+        name: &[u8],
+        is_first: bool,
+    ) -> Result<(), Full> {
         if !is_first {
             self.raw(b",")?;
         }
@@ -163,7 +168,7 @@ impl<'a> Printer<'a> {
         (0..count).try_for_each(|_| self.raw(self.style.indent))
     }
 
-    pub fn string(&mut self, mut rest: &[u8]) -> Result<(), Full> {
+    pub(crate) fn string(&mut self, mut rest: &[u8]) -> Result<(), Full> {
         self.raw(b"\"")?;
         while let Some(at) = rest.iter().position(|byte| matches!(byte, ..b' ' | b'"' | b'\\')) {
             self.raw(&rest[..at])?;

@@ -16,20 +16,20 @@ pub(in crate::engine) struct Builder<'a> {
 }
 
 impl<'a> Builder<'a> {
-    pub fn new(list: &'a mut List) -> Self {
+    pub(crate) fn new(list: &'a mut List) -> Self {
         let is_new = list.is_empty() && matches!(list.0, Form::Compact(_));
         let draft = is_new.then(|| Packed::with_room(CHUNK_BYTES_MAX, End::Right));
         Self { bytes: list.bytes(), list, draft }
     }
 
     #[inline]
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// Pushes at the right end.
     #[inline(always)]
-    pub fn push(&mut self, element: &[u8]) {
+    pub(crate) fn push(&mut self, element: &[u8]) {
         let size = entry_size(element.len());
         self.bytes += size;
         let Some(draft) = &mut self.draft else { return self.list.push(End::Right, element) };

@@ -25,17 +25,17 @@ const SPARE_SHARE: usize = 16;
 
 #[derive(Clone, Default)]
 pub(super) struct Chunks {
-    pub chunks: VecDeque<Chunk<Packed>>,
+    pub(crate) chunks: VecDeque<Chunk<Packed>>,
     len: usize,
     size: usize,
     /// Leading elements that a snapshot's list has dropped. They still count in `len` and `size`.
     released: usize,
-    pub undo_log: UndoLog<List>,
+    pub(crate) undo_log: UndoLog<List>,
 }
 
 impl Chunks {
     #[cold]
-    pub fn of(compact: &Compact) -> Box<Self> {
+    pub(crate) fn of(compact: &Compact) -> Box<Self> {
         let (len, size) = (compact.len(), compact.logical_bytes());
         let mut chunk = Packed::with_room(size, End::Right);
         compact.iter().for_each(|element| chunk.push_back(element));
@@ -44,25 +44,25 @@ impl Chunks {
     }
 
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len
     }
 
     /// The accounted size, which depends only on the elements and not on their chunking.
     #[inline]
-    pub fn logical_bytes(&self) -> usize {
+    pub(crate) fn logical_bytes(&self) -> usize {
         self.size
     }
 
     /// The heap bytes, including the box that holds the deque. Size classes add up to a quarter,
     /// and the spare room of the outer chunks matters only in a list of few chunks.
     #[inline]
-    pub fn footprint(&self) -> usize {
+    pub(crate) fn footprint(&self) -> usize {
         const FIXED_BYTES: usize = 96;
         FIXED_BYTES + self.size + self.size / 12 + self.size.min(CHUNK_BYTES_MAX) / 18
     }
 
-    pub fn defragment(&mut self, cursor: &mut usize, defrag: &mut Defrag<'_>) -> bool {
+    pub(crate) fn defragment(&mut self, cursor: &mut usize, defrag: &mut Defrag<'_>) -> bool {
         if *cursor == 0 {
             defrag.deque(&mut self.chunks);
         }
@@ -71,12 +71,12 @@ impl Chunks {
         })
     }
 
-    pub fn share(&mut self, sharing: &mut Sharing<'_>) -> Self {
+    pub(crate) fn share(&mut self, sharing: &mut Sharing<'_>) -> Self {
         let chunks = sharing.chunks(&mut self.chunks, Packed::heap_bytes);
         Self { chunks, len: self.len, size: self.size, ..Self::default() }
     }
 
-    pub fn release_before(&mut self, index: usize) {
+    pub(crate) fn release_before(&mut self, index: usize) {
         while let Some(chunk) = self.chunks.pop_front_if(|it| self.released + it.len() <= index) {
             self.released += chunk.len();
         }
@@ -90,7 +90,7 @@ impl Chunks {
         }
     }
 
-    pub fn push(&mut self, end: End, element: &[u8]) {
+    pub(crate) fn push(&mut self, end: End, element: &[u8]) {
         let size = entry_size(element.len());
         let chunk = match self.outer(end) {
             Some(chunk) if chunk.size() + size <= CHUNK_BYTES_MAX => chunk.make_mut(),
@@ -113,7 +113,7 @@ impl Chunks {
         self.outer(end).expect("invariant: pushed above").make_mut()
     }
 
-    pub fn attach(&mut self, end: End, chunk: Chunk<Packed>) {
+    pub(crate) fn attach(&mut self, end: End, chunk: Chunk<Packed>) {
         self.outer(end).and_then(Chunk::get_mut).into_iter().for_each(Packed::fit);
         self.len += chunk.len();
         self.size += chunk.size();
@@ -126,7 +126,7 @@ impl Chunks {
 
     /// Takes the chunk at one end, if it has at most `len_max` elements.
     #[inline]
-    pub fn detach(&mut self, end: End, len_max: usize) -> Option<Chunk<Packed>> {
+    pub(crate) fn detach(&mut self, end: End, len_max: usize) -> Option<Chunk<Packed>> {
         let chunk = match end {
             End::Left => self.chunks.pop_front_if(|chunk| chunk.len() <= len_max),
             End::Right => self.chunks.pop_back_if(|chunk| chunk.len() <= len_max),
@@ -138,7 +138,7 @@ impl Chunks {
     }
 
     /// The element at one end.
-    pub fn peek(&self, end: End) -> Option<&[u8]> {
+    pub(crate) fn peek(&self, end: End) -> Option<&[u8]> {
         match end {
             End::Left => self.chunks.front()?.iter().next(),
             End::Right => self.chunks.back()?.iter().next_back(),
@@ -146,7 +146,7 @@ impl Chunks {
     }
 
     /// Drops `count` elements from one end. Precondition: `count <= len`.
-    pub fn discard(&mut self, mut count: usize, end: End) {
+    pub(crate) fn discard(&mut self, mut count: usize, end: End) {
         while let Some(chunk) = self.detach(end, count) {
             count -= chunk.len();
         }
@@ -174,7 +174,7 @@ impl Chunks {
     }
 
     /// Precondition: `index < len`.
-    pub fn remove(&mut self, index: usize) {
+    pub(crate) fn remove(&mut self, index: usize) {
         let (at, local) = self.locate(index);
         let chunk = self.chunks[at].make_mut();
         self.size -= chunk.size();
@@ -187,20 +187,23 @@ impl Chunks {
     }
 
     /// All elements in order.
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &[u8]> + Clone {
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &[u8]> + Clone {
         self.chunks.iter().flat_map(|chunk| chunk.iter())
     }
 
     /// The elements from `index` to the end of its chunk, and the later chunks. Precondition:
     /// `index < len`.
-    pub fn seek(&self, index: usize) -> (packed::Iter<'_>, vec_deque::Iter<'_, Chunk<Packed>>) {
+    pub(crate) fn seek(
+        &self,
+        index: usize,
+    ) -> (packed::Iter<'_>, vec_deque::Iter<'_, Chunk<Packed>>) {
         let (at, local) = self.locate(index);
         let chunk = &self.chunks[at];
         (chunk.iter_from(chunk.offset_of(local)), self.chunks.range(at + 1..))
     }
 
     /// Replaces the element at `index`. Precondition: `index < len`.
-    pub fn set(&mut self, index: usize, element: &[u8]) {
+    pub(crate) fn set(&mut self, index: usize, element: &[u8]) {
         let (chunk_index, local) = self.locate(index);
         let chunk = self.chunks[chunk_index].make_mut();
         let offset = chunk.offset_of(local);
@@ -218,7 +221,7 @@ impl Chunks {
     }
 
     /// Inserts `element` at `index`. Precondition: `index <= len`.
-    pub fn insert(&mut self, index: usize, element: &[u8]) {
+    pub(crate) fn insert(&mut self, index: usize, element: &[u8]) {
         if index == 0 {
             return self.push(End::Left, element);
         }
@@ -259,7 +262,7 @@ impl Chunks {
 
     /// Removes up to `limit` elements equal to `element`, starting from one end. Returns the number
     /// removed.
-    pub fn remove_equal(&mut self, element: &[u8], limit: usize, from: End) -> usize {
+    pub(crate) fn remove_equal(&mut self, element: &[u8], limit: usize, from: End) -> usize {
         let (mut left, mut first, mut last) = (limit, usize::MAX, 0);
         for step in 0..self.chunks.len() {
             if left == 0 {

@@ -71,19 +71,19 @@ impl Size {
 impl Compact {
     /// Whether a list of this length and accounted size has this form.
     #[inline]
-    pub fn fits(len: usize, bytes: usize) -> bool {
+    pub(crate) fn fits(len: usize, bytes: usize) -> bool {
         len <= LEN_MAX && bytes <= BYTES_MAX
     }
 
     /// Precondition: the elements fit.
-    pub fn of<'a>(elements: impl Iterator<Item = &'a [u8]> + Clone) -> Self {
+    pub(crate) fn of<'a>(elements: impl Iterator<Item = &'a [u8]> + Clone) -> Self {
         let mut list = Self::default();
         list.splice(0..0, elements);
         list
     }
 
     /// The footprint of [`Compact::of`] these elements.
-    pub fn footprint_of<'a>(elements: impl Iterator<Item = &'a [u8]>) -> usize {
+    pub(crate) fn footprint_of<'a>(elements: impl Iterator<Item = &'a [u8]>) -> usize {
         Size::of(elements).1.capacity()
     }
 
@@ -97,20 +97,20 @@ impl Compact {
     }
 
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.header().len
     }
 
     /// The accounted size: the sum of [`entry_size`] over the elements.
     #[inline]
-    pub fn logical_bytes(&self) -> usize {
+    pub(crate) fn logical_bytes(&self) -> usize {
         let Header { len, wide, start, end } = self.header();
         let overhead = |len| entry_size(len) - len;
         end - start + (len - wide) * overhead(0) + wide * overhead(WIDE.into())
     }
 
     #[inline]
-    pub fn footprint(&self) -> usize {
+    pub(crate) fn footprint(&self) -> usize {
         self.bytes.len()
     }
 
@@ -119,19 +119,19 @@ impl Compact {
         prefetch_compact(&self.bytes);
     }
 
-    pub fn defragment(&mut self, defrag: &mut Defrag<'_>) {
+    pub(crate) fn defragment(&mut self, defrag: &mut Defrag<'_>) {
         defrag.slice(&mut self.bytes);
     }
 
     #[inline]
-    pub fn iter(&self) -> Iter<'_> {
+    pub(crate) fn iter(&self) -> Iter<'_> {
         let header = self.header();
         let lengths = self.bytes.get(HEADER_BYTES..HEADER_BYTES + header.lengths());
         Iter { lengths: lengths.unwrap_or_default(), data: &self.bytes[header.start..header.end] }
     }
 
     /// Iterates from the element at `index`. Precondition: `index <= len`.
-    pub fn iter_from(&self, index: usize) -> Iter<'_> {
+    pub(crate) fn iter_from(&self, index: usize) -> Iter<'_> {
         let (Iter { lengths, data }, (head, _)) = (self.iter(), self.around(index..index));
         Iter { lengths: &lengths[head.lengths..], data: &data[head.data..] }
     }
@@ -161,7 +161,11 @@ impl Compact {
 
     /// Replaces the elements in `range`. Preconditions: the range is in bounds, and the result
     /// fits.
-    pub fn splice<'a>(&mut self, range: Range<usize>, new: impl Iterator<Item = &'a [u8]> + Clone) {
+    pub(crate) fn splice<'a>(
+        &mut self,
+        range: Range<usize>,
+        new: impl Iterator<Item = &'a [u8]> + Clone,
+    ) {
         let old = self.header();
         let (head, tail) = self.around(range.clone());
         let (count, added) = Size::of(new.clone());

@@ -22,7 +22,7 @@ pub(in crate::engine) use builder::Builder;
 use chunks::Chunks;
 use compact::Compact;
 
-pub use super::containers::packed::End;
+pub(crate) use super::containers::packed::End;
 
 /// A list is stored inline in a `Value`, so that a short one needs only one allocation.
 const _: () = assert!(size_of::<List>() == 16);
@@ -79,7 +79,7 @@ impl List {
 
     /// The name that OBJECT ENCODING returns, given `list-max-listpack-size`: an element count, or
     /// if negative, one of the sizes from 4 to 64 KiB.
-    pub fn encoding(&self, listpack_size: i64) -> &'static str {
+    pub(crate) fn encoding(&self, listpack_size: i64) -> &'static str {
         let is_one = match listpack_size {
             0.. => self.len() as u64 <= listpack_size.max(1) as u64 && self.bytes() <= 8192,
             _ => self.bytes() <= 2048 << listpack_size.max(-5).unsigned_abs(),
@@ -88,7 +88,7 @@ impl List {
     }
 
     /// Pushes the elements in order.
-    pub fn push_all(&mut self, end: End, elements: &[&[u8]]) {
+    pub(crate) fn push_all(&mut self, end: End, elements: &[&[u8]]) {
         let size = elements.iter().map(|element| entry_size(element.len())).sum::<usize>();
         if let Form::Compact(compact) = &mut self.0
             && let len = compact.len()
@@ -111,7 +111,7 @@ impl List {
     }
 
     /// The element at one end.
-    pub fn peek(&self, end: End) -> Option<&[u8]> {
+    pub(crate) fn peek(&self, end: End) -> Option<&[u8]> {
         match (&self.0, end) {
             (Form::Compact(compact), End::Left) => compact.iter().next(),
             (Form::Compact(compact), End::Right) => compact.iter().next_back(),
@@ -120,7 +120,7 @@ impl List {
     }
 
     /// Drops `count` elements from one end, or all if there are fewer.
-    pub fn discard(&mut self, count: usize, end: End) {
+    pub(crate) fn discard(&mut self, count: usize, end: End) {
         let mut count = count.min(self.len());
         if count == 0 {
             return;
@@ -178,7 +178,7 @@ impl List {
     }
 
     /// Replaces the element at `index`. Precondition: `index < len`.
-    pub fn set(&mut self, index: usize, element: &[u8]) {
+    pub(crate) fn set(&mut self, index: usize, element: &[u8]) {
         if let Form::Compact(compact) = &mut self.0 {
             let size = compact.logical_bytes() + entry_size(element.len());
             let old_size = || entry_size(compact.iter_from(index).next().map_or(0, <[u8]>::len));
@@ -209,7 +209,7 @@ impl List {
 
     /// Removes up to `limit` elements equal to `element`, starting from one end. Returns the number
     /// removed.
-    pub fn remove_equal(&mut self, element: &[u8], limit: usize, from: End) -> usize {
+    pub(crate) fn remove_equal(&mut self, element: &[u8], limit: usize, from: End) -> usize {
         if self.is_recording() {
             self.note_removal_of_equal(element, limit, from);
         }

@@ -17,7 +17,7 @@ pub(in crate::engine) struct Builder<'a> {
 
 impl<'a> Builder<'a> {
     #[inline]
-    pub fn new(set: &'a mut Set) -> Self {
+    pub(crate) fn new(set: &'a mut Set) -> Self {
         let draft = match &set.form {
             Form::Compact(it) if set.is_empty() => Some(CompactDraft::new(it.has_integers())),
             _ => None,
@@ -26,7 +26,7 @@ impl<'a> Builder<'a> {
     }
 
     #[inline]
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         match (&self.draft, &self.large) {
             (Some(draft), _) => draft.logical_bytes(),
             (_, Some(large)) => large.logical_bytes(),
@@ -35,7 +35,7 @@ impl<'a> Builder<'a> {
     }
 
     #[inline]
-    pub fn add(&mut self, member: &[u8]) -> bool {
+    pub(crate) fn add(&mut self, member: &[u8]) -> bool {
         let is_new = self.draft.as_mut().and_then(|draft| draft.try_add(member));
         is_new.unwrap_or_else(|| self.add_to_large(member))
     }
@@ -59,7 +59,7 @@ impl<'a> Builder<'a> {
 
     /// Equivalent to [`Self::add`] with the integer's digits.
     #[inline(always)]
-    pub fn add_integer(&mut self, integer: i64) -> bool {
+    pub(crate) fn add_integer(&mut self, integer: i64) -> bool {
         let is_new = self.draft.as_mut().and_then(|draft| draft.try_add_integer(integer));
         is_new.unwrap_or_else(|| self.add(&Member::integer(integer)))
     }

@@ -52,7 +52,7 @@ fn decode(bytes: &[u8]) -> i64 {
 
 impl Compact {
     /// An empty set of strings. The default is an empty set of integers.
-    pub fn of_strings() -> Self {
+    pub(crate) fn of_strings() -> Self {
         Self { bytes: Box::new([0]) }
     }
 
@@ -66,7 +66,7 @@ impl Compact {
     }
 
     #[inline]
-    pub fn has_integers(&self) -> bool {
+    pub(crate) fn has_integers(&self) -> bool {
         self.width().is_some()
     }
 
@@ -76,13 +76,13 @@ impl Compact {
     }
 
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.width().map_or_else(|| self.bytes[0].into(), |width| self.body().len() / width)
     }
 
     /// The accounted size: 8 bytes for an integer, and a string's length plus 2.
     #[inline]
-    pub fn logical_bytes(&self) -> usize {
+    pub(crate) fn logical_bytes(&self) -> usize {
         match self.has_integers() {
             true => self.len() * size_of::<i64>(),
             false => self.body().len() + self.len(),
@@ -90,7 +90,7 @@ impl Compact {
     }
 
     #[inline]
-    pub fn footprint(&self) -> usize {
+    pub(crate) fn footprint(&self) -> usize {
         allocated(self.bytes.len())
     }
 
@@ -99,11 +99,11 @@ impl Compact {
         prefetch_compact(&self.bytes);
     }
 
-    pub fn defragment(&mut self, defrag: &mut Defrag<'_>) {
+    pub(crate) fn defragment(&mut self, defrag: &mut Defrag<'_>) {
         defrag.slice(&mut self.bytes);
     }
 
-    pub fn iter(&self) -> Iter<'_> {
+    pub(crate) fn iter(&self) -> Iter<'_> {
         match self.width() {
             Some(width) => Iter::Integers(self.body().chunks_exact(width)),
             None => Iter::Strings(Strings(self.body())),
@@ -111,11 +111,11 @@ impl Compact {
     }
 
     /// `None` for a set of strings.
-    pub fn integers(&self) -> Option<impl Iterator<Item = i64>> {
+    pub(crate) fn integers(&self) -> Option<impl Iterator<Item = i64>> {
         Some(self.body().chunks_exact(self.width()?).map(decode))
     }
 
-    pub fn at(&self, index: usize) -> Option<Member<'_>> {
+    pub(crate) fn at(&self, index: usize) -> Option<Member<'_>> {
         match self.iter() {
             Iter::Integers(mut integers) => integers.nth(index).map(decode).map(Member::integer),
             Iter::Strings(mut strings) => strings.nth(index).map(Member::Bytes),
@@ -124,7 +124,7 @@ impl Compact {
 
     /// The member's position in iteration order.
     #[inline]
-    pub fn index(&self, member: &[u8]) -> Option<usize> {
+    pub(crate) fn index(&self, member: &[u8]) -> Option<usize> {
         match self.width() {
             Some(width) => self.search(parse_integer(member)?, width).ok(),
             None => Strings(self.body()).position(|other| are_same(other, member)),
@@ -133,7 +133,7 @@ impl Compact {
 
     /// `None` for a set of strings.
     #[inline]
-    pub fn contains_integer(&self, integer: i64) -> Option<bool> {
+    pub(crate) fn contains_integer(&self, integer: i64) -> Option<bool> {
         Some(self.search(integer, self.width()?).is_ok())
     }
 
@@ -150,7 +150,7 @@ impl Compact {
     }
 
     /// Returns whether the integer is new. Precondition: this is a set of integers.
-    pub fn add_integer(&mut self, integer: i64) -> bool {
+    pub(crate) fn add_integer(&mut self, integer: i64) -> bool {
         let old = self.width().expect("invariant: a set of integers");
         let Err(index) = self.search(integer, old) else { return false };
         let width = old.max(width_of(integer));
@@ -178,7 +178,7 @@ impl Compact {
 
     /// Appends a string. Precondition: this is a set of fewer than 200 strings, and the member is
     /// new and shorter than 256 bytes.
-    pub fn push_string(&mut self, member: &[u8]) {
+    pub(crate) fn push_string(&mut self, member: &[u8]) {
         let end = self.bytes.len();
         let entry = self.resize_gap(end..end, 1 + member.len());
         entry[0] = member.len() as u8;
@@ -187,7 +187,7 @@ impl Compact {
     }
 
     /// Integers stay in order, but the last string moves into the gap. Precondition: `index < len`.
-    pub fn remove_at(&mut self, index: usize) {
+    pub(crate) fn remove_at(&mut self, index: usize) {
         let Some(width) = self.width() else { return self.remove_string(index) };
         let at = 1 + index * width;
         self.resize_gap(at..at + width, 0);
@@ -226,19 +226,19 @@ pub(super) struct CompactDraft {
 
 impl CompactDraft {
     #[inline]
-    pub fn new(has_integers: bool) -> Self {
+    pub(crate) fn new(has_integers: bool) -> Self {
         Self { integers: has_integers.then(Vec::new), strings: Draft::new(1) }
     }
 
     #[inline]
-    pub fn logical_bytes(&self) -> usize {
+    pub(crate) fn logical_bytes(&self) -> usize {
         let of_strings = self.strings.bytes.len() - 1 + self.strings.len();
         self.integers.as_deref().map_or(of_strings, size_of_val)
     }
 
     /// Returns whether the member is new, or `None` if the set might no longer be compact.
     #[inline]
-    pub fn try_add(&mut self, member: &[u8]) -> Option<bool> {
+    pub(crate) fn try_add(&mut self, member: &[u8]) -> Option<bool> {
         if self.integers.is_some()
             && let Some(integer) = parse_integer(member)
         {
@@ -256,7 +256,7 @@ impl CompactDraft {
 
     /// Like [`Self::try_add`], but also returns `None` for a set of strings.
     #[inline(always)]
-    pub fn try_add_integer(&mut self, integer: i64) -> Option<bool> {
+    pub(crate) fn try_add_integer(&mut self, integer: i64) -> Option<bool> {
         let integers = self.integers.as_mut().filter(|it| it.len() < Set::INTEGERS_LEN_MAX)?;
         if integers.last() < Some(&integer) {
             integers.push(integer);
@@ -267,7 +267,7 @@ impl CompactDraft {
 
     /// Precondition: this is a set of strings, and the member fits.
     #[inline]
-    pub fn add_string(&mut self, member: &[u8]) -> bool {
+    pub(crate) fn add_string(&mut self, member: &[u8]) -> bool {
         let is_new = self.strings.admit(member, |bytes, at| &bytes[at + 1..][..bytes[at].into()]);
         if is_new {
             let bytes = &mut self.strings.bytes;
@@ -278,7 +278,7 @@ impl CompactDraft {
         is_new
     }
 
-    pub fn finish(&self) -> Compact {
+    pub(crate) fn finish(&self) -> Compact {
         match self.integers.as_deref() {
             None => Compact { bytes: self.strings.bytes[..].into() },
             Some([]) => Compact::default(),

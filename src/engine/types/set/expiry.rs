@@ -13,7 +13,7 @@ use crate::numbers::Millis;
 impl Set {
     /// The members as the fields of a hash, if the set has ever had a member TTL.
     #[inline]
-    pub fn as_fields(&self) -> Option<&Hash> {
+    pub(crate) fn as_fields(&self) -> Option<&Hash> {
         match &self.form {
             Form::Large(large) if large.is_expiring => Some(&large.fields),
             _ => None,
@@ -27,7 +27,7 @@ impl Set {
     }
 
     /// Converts the set to the form that can hold member TTLs, keeping the order.
-    pub fn make_expiring(&mut self) {
+    pub(crate) fn make_expiring(&mut self) {
         match &mut self.form {
             Form::Large(large) => large.make_expiring(),
             Form::Compact(compact) => {
@@ -47,13 +47,14 @@ impl Set {
 
     /// The earliest member deadline, or 0 if there is none.
     #[inline]
-    pub fn first_deadline(&self) -> Millis {
+    pub(crate) fn first_deadline(&self) -> Millis {
         self.as_fields().map_or(0, Hash::first_deadline)
     }
 
     /// Sets or replaces the member's deadline. Does nothing and returns false if the member does
     /// not exist. Precondition: the deadline is not 0.
-    pub fn set_deadline(&mut self, member: &[u8], at_ms: Millis) -> bool {
+    #[cfg(test)]
+    pub(crate) fn set_deadline(&mut self, member: &[u8], at_ms: Millis) -> bool {
         self.store_deadline(member, StoredDeadline::new(at_ms, false))
     }
 
@@ -74,7 +75,7 @@ impl Set {
     }
 
     /// Clears the member's deadline and returns whether it had one.
-    pub fn clear_deadline(&mut self, member: &[u8]) -> bool {
+    pub(crate) fn clear_deadline(&mut self, member: &[u8]) -> bool {
         self.as_fields_mut().is_some_and(|fields| fields.clear_deadline(member))
     }
 
@@ -90,7 +91,7 @@ impl Set {
 
     /// The live members of the set at this time.
     #[inline]
-    pub fn at_time(&self, clock_ms: Millis) -> View<'_> {
+    pub(crate) fn at_time(&self, clock_ms: Millis) -> View<'_> {
         let hides_some = (1..=clock_ms).contains(&self.first_deadline());
         View { set: self, due_ms: if hides_some { clock_ms } else { 0 } }
     }
@@ -99,7 +100,7 @@ impl Set {
 /// The live members of a set at a given time. It is as fast as the set itself, unless an expired
 /// member has not been removed yet.
 #[derive(Clone, Copy)]
-pub struct View<'a> {
+pub(crate) struct View<'a> {
     set: &'a Set,
     /// The clock if any members have expired, and otherwise 0.
     due_ms: Millis,
@@ -107,13 +108,13 @@ pub struct View<'a> {
 
 impl<'a> View<'a> {
     /// The whole set, including its expired members.
-    pub fn stored(self) -> &'a Set {
+    pub(crate) fn stored(self) -> &'a Set {
         self.set
     }
 
     /// Whether the set has expired members that have not been removed yet.
     #[inline]
-    pub fn hides_some(self) -> bool {
+    pub(crate) fn hides_some(self) -> bool {
         self.due_ms != 0
     }
 
@@ -128,19 +129,15 @@ impl<'a> View<'a> {
         fields.map(|fields| fields.at_time(self.due_ms).live_positions()).unwrap_or_default()
     }
 
-    pub fn len(self) -> usize {
+    pub(crate) fn len(self) -> usize {
         match self.set.as_fields() {
             Some(fields) if self.hides_some() => fields.at_time(self.due_ms).len(),
             _ => self.set.len(),
         }
     }
 
-    pub fn is_empty(self) -> bool {
-        self.len() == 0
-    }
-
     #[inline]
-    pub fn contains(self, member: &[u8]) -> bool {
+    pub(crate) fn contains(self, member: &[u8]) -> bool {
         self.set.contains(member) && !self.hides(member)
     }
 
@@ -153,12 +150,12 @@ impl<'a> View<'a> {
     }
 
     /// All members in order.
-    pub fn iter(self) -> impl Iterator<Item = Member<'a>> {
+    pub(crate) fn iter(self) -> impl Iterator<Item = Member<'a>> {
         self.shown(self.set.iter())
     }
 
     /// See [`Set::scan`].
-    pub fn scan(self, cursor: u64, count: usize) -> (u64, impl Iterator<Item = Member<'a>>) {
+    pub(crate) fn scan(self, cursor: u64, count: usize) -> (u64, impl Iterator<Item = Member<'a>>) {
         let (next, part) = self.set.scan(cursor, count);
         (next, self.shown(part))
     }

@@ -18,26 +18,26 @@ const _: () = assert!(size_of::<Large>() <= BOX_BYTES);
 
 #[derive(Clone, Default)]
 pub(super) struct Large {
-    pub fields: Hash,
+    pub(crate) fields: Hash,
     /// Whether the set has had a member TTL. The sizes below are then unused, and stay as they are.
-    pub is_expiring: bool,
+    pub(crate) is_expiring: bool,
     /// The total length of the members above [`INLINE_MAX`] bytes.
     payload: usize,
     /// The same, each rounded to its size class.
     rounded_payload: usize,
     footprint: usize,
-    pub undo_log: UndoLog<Set>,
+    pub(crate) undo_log: UndoLog<Set>,
 }
 
 impl Large {
-    pub fn new(encoding: HashEncoding) -> Self {
+    pub(crate) fn new(encoding: HashEncoding) -> Self {
         let mut large = Self { fields: Hash::with_encoding(encoding), ..Self::default() };
         large.recount();
         large
     }
 
     #[inline]
-    pub fn logical_bytes(&self) -> usize {
+    pub(crate) fn logical_bytes(&self) -> usize {
         match self.is_expiring {
             true => self.fields.bytes(),
             false => self.payload + self.fields.len() * MEMBER_OVERHEAD_BYTES,
@@ -45,7 +45,7 @@ impl Large {
     }
 
     #[inline]
-    pub fn footprint(&self) -> usize {
+    pub(crate) fn footprint(&self) -> usize {
         if self.is_expiring { BOX_BYTES + self.fields.footprint() } else { self.footprint }
     }
 
@@ -54,7 +54,7 @@ impl Large {
         self.footprint = cap.min(BOX_BYTES + self.fields.footprint());
     }
 
-    pub fn members<'a>(&self, pairs: hash::Iter<'a>) -> super::Iter<'a> {
+    pub(crate) fn members<'a>(&self, pairs: hash::Iter<'a>) -> super::Iter<'a> {
         if self.is_expiring {
             super::Iter::Expiring(pairs)
         } else {
@@ -62,7 +62,7 @@ impl Large {
         }
     }
 
-    pub fn add(&mut self, member: &[u8]) -> bool {
+    pub(crate) fn add(&mut self, member: &[u8]) -> bool {
         if self.is_expiring {
             return !self.fields.contains(member) && self.fields.set(member, b"");
         }
@@ -79,7 +79,7 @@ impl Large {
     }
 
     /// Precondition: `index < len`.
-    pub fn remove_at(&mut self, index: usize) {
+    pub(crate) fn remove_at(&mut self, index: usize) {
         if self.is_expiring {
             return self.fields.remove_at(index);
         }
@@ -96,7 +96,7 @@ impl Large {
         self.recount();
     }
 
-    pub fn make_expiring(&mut self) {
+    pub(crate) fn make_expiring(&mut self) {
         if !self.is_expiring && self.undo_log.is_on() {
             if self.fields.begin_undo_log() {
                 self.undo_log.note(0, |set| {
@@ -113,7 +113,7 @@ impl Large {
         self.is_expiring = true;
     }
 
-    pub fn share(&mut self, sharing: &mut Sharing<'_>) -> Option<Box<Self>> {
+    pub(crate) fn share(&mut self, sharing: &mut Sharing<'_>) -> Option<Box<Self>> {
         let fields = self.fields.share(sharing)?;
         sharing.copied(BOX_BYTES);
         Some(Box::new(Self { fields, undo_log: UndoLog::default(), ..*self }))
@@ -130,18 +130,18 @@ pub(super) struct LargeDraft {
 
 impl LargeDraft {
     /// `None` if the members do not fit.
-    pub fn of<'a>(mut members: impl Iterator<Item = Member<'a>>) -> Option<Self> {
+    pub(crate) fn of<'a>(mut members: impl Iterator<Item = Member<'a>>) -> Option<Self> {
         let mut draft = Self { rows: RowsDraft::new(), len: 0, payload: 0, rounded_payload: 0 };
         members.all(|member| draft.try_add(&member).is_some()).then_some(draft)
     }
 
     #[inline]
-    pub fn logical_bytes(&self) -> usize {
+    pub(crate) fn logical_bytes(&self) -> usize {
         self.payload + self.len * MEMBER_OVERHEAD_BYTES
     }
 
     /// Returns whether the member is new, or `None` if it might not fit.
-    pub fn try_add(&mut self, member: &[u8]) -> Option<bool> {
+    pub(crate) fn try_add(&mut self, member: &[u8]) -> Option<bool> {
         let is_new = self.rows.try_push(member, b"")?;
         self.len += usize::from(is_new);
         if is_new && member.len() > INLINE_MAX {
@@ -151,7 +151,7 @@ impl LargeDraft {
         Some(is_new)
     }
 
-    pub fn finish(self) -> Box<Large> {
+    pub(crate) fn finish(self) -> Box<Large> {
         let Self { rows, payload, rounded_payload, .. } = self;
         let fields = Hash::of_draft(&rows);
         let mut large = Box::new(Large { fields, payload, rounded_payload, ..Large::default() });

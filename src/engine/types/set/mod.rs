@@ -27,7 +27,7 @@ use crate::engine::base::defrag::Defrag;
 use crate::engine::base::number::parse_integer;
 pub(in crate::engine) use builder::Builder;
 use compact::{Compact, CompactDraft};
-pub use expiry::View;
+pub(crate) use expiry::View;
 use large::Large;
 
 /// A set is stored inline in a `Value`, so that a small one needs only one allocation.
@@ -46,7 +46,7 @@ enum Form {
 
 /// A set's encoding, which is the same on every node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SetEncoding {
+pub(crate) enum SetEncoding {
     Intset,
     Listpack,
     Hashtable,
@@ -54,7 +54,7 @@ pub enum SetEncoding {
 
 impl SetEncoding {
     /// The name that OBJECT ENCODING returns.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Intset => "intset",
             Self::Listpack => "listpack",
@@ -71,10 +71,10 @@ impl Default for Form {
 
 impl Set {
     /// The maximum length of an intset, as in Redis by default.
-    pub const INTEGERS_LEN_MAX: usize = 512;
+    pub(crate) const INTEGERS_LEN_MAX: usize = 512;
 
     /// An empty set with the given encoding, to be filled with another set's members in order.
-    pub fn with_encoding(encoding: SetEncoding) -> Self {
+    pub(crate) fn with_encoding(encoding: SetEncoding) -> Self {
         let form = match encoding {
             SetEncoding::Intset => Form::default(),
             SetEncoding::Listpack => Form::Compact(Compact::of_strings()),
@@ -93,7 +93,7 @@ impl Set {
         set
     }
 
-    pub fn encoding(&self) -> SetEncoding {
+    pub(crate) fn encoding(&self) -> SetEncoding {
         match &self.form {
             Form::Compact(compact) if compact.has_integers() => SetEncoding::Intset,
             Form::Compact(_) => SetEncoding::Listpack,
@@ -115,7 +115,7 @@ impl Set {
 
     /// The heap bytes that the set takes, which also depend only on the content and encoding.
     #[inline]
-    pub fn footprint(&self) -> usize {
+    pub(crate) fn footprint(&self) -> usize {
         match &self.form {
             Form::Compact(compact) => compact.footprint(),
             Form::Large(large) => large.footprint(),
@@ -123,7 +123,7 @@ impl Set {
     }
 
     /// One step of defragmentation; see [`crate::engine::base::defrag`].
-    pub fn defragment(&mut self, cursor: &mut usize, defrag: &mut Defrag<'_>) -> bool {
+    pub(crate) fn defragment(&mut self, cursor: &mut usize, defrag: &mut Defrag<'_>) -> bool {
         let large = match &mut self.form {
             Form::Compact(compact) => {
                 compact.defragment(defrag);
@@ -218,7 +218,7 @@ impl Set {
     }
 
     /// Removes the member at `index` in iteration order. Precondition: `index < len`.
-    pub fn remove_at(&mut self, index: usize) {
+    pub(crate) fn remove_at(&mut self, index: usize) {
         match &mut self.form {
             Form::Compact(compact) => compact.remove_at(index),
             Form::Large(large) => large.remove_at(index),
@@ -227,7 +227,7 @@ impl Set {
 
     /// One step of SSCAN: the next cursor (0 at the end) and a batch of members. A compact set is
     /// returned in one step. For tables, [`hash::Hash::scan`] says why no member is missed.
-    pub fn scan(&self, cursor: u64, count: usize) -> (u64, Iter<'_>) {
+    pub(crate) fn scan(&self, cursor: u64, count: usize) -> (u64, Iter<'_>) {
         match &self.form {
             Form::Compact(_) => (0, self.iter()),
             Form::Large(large) => {
@@ -239,14 +239,14 @@ impl Set {
 
     /// Converts an intset to a compact set of strings, keeping the order. Precondition: it is small
     /// enough.
-    pub fn make_packed(&mut self) {
+    pub(crate) fn make_packed(&mut self) {
         let mut strings = CompactDraft::new(false);
         self.iter().for_each(|member| _ = strings.add_string(&member));
         self.form = Form::Compact(strings.finish());
     }
 
     /// Converts a compact encoding to a table.
-    pub fn make_table(&mut self) {
+    pub(crate) fn make_table(&mut self) {
         if let Form::Compact(compact) = &self.form {
             *self = Self::table_of(compact.iter());
         } else if let Some(fields) = self.as_fields_mut() {

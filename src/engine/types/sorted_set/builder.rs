@@ -12,18 +12,18 @@ pub(in crate::engine) struct Builder<'a> {
 
 impl<'a> Builder<'a> {
     #[inline]
-    pub fn new(set: &'a mut SortedSet) -> Self {
+    pub(crate) fn new(set: &'a mut SortedSet) -> Self {
         let is_new = set.is_empty() && set.encoding() == SortedSetEncoding::Listpack;
         Self { set, draft: is_new.then(PackedDraft::new) }
     }
 
     #[inline]
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.draft.as_ref().map_or_else(|| self.set.bytes(), |it| EMPTY_BYTES + it.logical_bytes())
     }
 
     #[inline]
-    pub fn insert(&mut self, member: &[u8], score: f64) -> Option<f64> {
+    pub(crate) fn insert(&mut self, member: &[u8], score: f64) -> Option<f64> {
         assert!(!score.is_nan());
         // The addition turns -0 into 0.
         if self.draft.as_mut().is_some_and(|draft| draft.try_push(member, score + 0.0)) {

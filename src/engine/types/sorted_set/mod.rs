@@ -37,14 +37,14 @@ pub struct SortedSet(Form);
 
 /// A sorted set's encoding, which is the same on every node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SortedSetEncoding {
+pub(crate) enum SortedSetEncoding {
     Listpack,
     Skiplist,
 }
 
 impl SortedSetEncoding {
     /// The name that OBJECT ENCODING returns.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Listpack => "listpack",
             Self::Skiplist => "skiplist",
@@ -60,7 +60,7 @@ enum Form {
 
 /// One end of a range of members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MemberBound<'a> {
+pub(crate) enum MemberBound<'a> {
     /// Below every member.
     Least,
     Included(&'a [u8]),
@@ -114,14 +114,14 @@ impl SortedSet {
 
     /// An empty sorted set with the given encoding, to be filled with another's
     /// [`SortedSet::entries`].
-    pub fn with_encoding(encoding: SortedSetEncoding) -> Self {
+    pub(crate) fn with_encoding(encoding: SortedSetEncoding) -> Self {
         Self(match encoding {
             SortedSetEncoding::Listpack => Form::Packed(Packed::default()),
             SortedSetEncoding::Skiplist => Form::Ordered(Box::default()),
         })
     }
 
-    pub fn encoding(&self) -> SortedSetEncoding {
+    pub(crate) fn encoding(&self) -> SortedSetEncoding {
         match &self.0 {
             Form::Packed(_) => SortedSetEncoding::Listpack,
             Form::Ordered(_) => SortedSetEncoding::Skiplist,
@@ -159,14 +159,14 @@ impl SortedSet {
         }
     }
 
-    pub fn score(&self, member: &[u8]) -> Option<f64> {
+    pub(crate) fn score(&self, member: &[u8]) -> Option<f64> {
         match &self.0 {
             Form::Packed(packed) => packed.score(member),
             Form::Ordered(ordered) => ordered.score(member),
         }
     }
 
-    pub fn rank(&self, member: &[u8]) -> Option<usize> {
+    pub(crate) fn rank(&self, member: &[u8]) -> Option<usize> {
         match &self.0 {
             Form::Packed(packed) => packed.rank(member),
             Form::Ordered(ordered) => ordered.rank(member),
@@ -196,7 +196,7 @@ impl SortedSet {
     }
 
     /// Converts the compact encoding to a table.
-    pub fn make_ordered(&mut self) -> &mut Ordered {
+    pub(crate) fn make_ordered(&mut self) -> &mut Ordered {
         if let Form::Packed(packed) = &self.0 {
             self.0 = Form::Ordered(Box::new(Ordered::from_sorted(packed.range(0..packed.len()))));
         }
@@ -220,7 +220,7 @@ impl SortedSet {
     }
 
     /// Removes the members in a range of ranks. Precondition: the range is in bounds.
-    pub fn remove_range(&mut self, ranks: Range<usize>) {
+    pub(crate) fn remove_range(&mut self, ranks: Range<usize>) {
         match &mut self.0 {
             Form::Packed(packed) => packed.remove_range(ranks),
             Form::Ordered(ordered) => ordered.remove_range(ranks),
@@ -242,7 +242,7 @@ impl SortedSet {
     }
 
     /// The ranks of the scores between two bounds.
-    pub fn ranks_by_score(&self, min: Bound<f64>, max: Bound<f64>) -> Range<usize> {
+    pub(crate) fn ranks_by_score(&self, min: Bound<f64>, max: Bound<f64>) -> Range<usize> {
         let start = match min {
             Bound::Unbounded => 0,
             Bound::Included(min) => self.count_scores_before(|score| score < min),
@@ -259,7 +259,11 @@ impl SortedSet {
     /// The ranks of the members between two bounds, assuming that all scores are equal. If they are
     /// not, the members are not sorted and the result is arbitrary. It is still deterministic,
     /// because the binary search is over ranks and so depends only on members and scores.
-    pub fn ranks_by_member(&self, min: MemberBound<'_>, max: MemberBound<'_>) -> Range<usize> {
+    pub(crate) fn ranks_by_member(
+        &self,
+        min: MemberBound<'_>,
+        max: MemberBound<'_>,
+    ) -> Range<usize> {
         let start = match min {
             MemberBound::Least => 0,
             _ => self.bisect_members(|member| min.starts_after(member)),
@@ -297,7 +301,7 @@ impl SortedSet {
     /// exists throughout is visited at least once, because new members are appended and removals
     /// only move entries down. A visited entry that moves may be repeated, and an unvisited one
     /// stays unvisited. An ordered set never becomes packed again.
-    pub fn scan<'a>(
+    pub(crate) fn scan<'a>(
         &'a self,
         cursor: u64,
         count: usize,

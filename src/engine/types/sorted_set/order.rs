@@ -43,13 +43,13 @@ struct Chunk {
 /// The position of an item. A position between two chunks is represented as the start of the
 /// second, and one after the last item as the end of the last chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Position {
+pub(crate) struct Position {
     chunk: usize,
     offset: usize,
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Order {
+pub(crate) struct Order {
     chunks: Vec<Chunk>,
     fences: Vec<Fence>,
     counts: Counts,
@@ -77,7 +77,7 @@ impl Chunk {
 
 impl Order {
     /// Builds the index from sorted items.
-    pub fn from_sorted(items: impl Iterator<Item = (f64, u32)>) -> Self {
+    pub(crate) fn from_sorted(items: impl Iterator<Item = (f64, u32)>) -> Self {
         let mut order = Self::default();
         for (score, member) in items {
             if order.chunks.last().is_none_or(|chunk| chunk.len() == CHUNK_LEN_MAX) {
@@ -95,7 +95,7 @@ impl Order {
 
     /// The heap bytes for `len` items, in chunks that are three quarters full.
     #[inline]
-    pub fn footprint(len: usize) -> usize {
+    pub(crate) fn footprint(len: usize) -> usize {
         const CHUNK_BYTES: usize = 72;
         let chunks = len.div_ceil(CHUNK_LEN_MAX / 4 * 3);
         let columns = match chunks {
@@ -105,30 +105,30 @@ impl Order {
         columns + chunks * CHUNK_BYTES
     }
 
-    pub fn chunk_count(&self) -> usize {
+    pub(crate) fn chunk_count(&self) -> usize {
         self.chunks.len()
     }
 
     /// Frees the chunks beyond the first `len` items. Afterwards the index can only be freed.
-    pub fn free_beyond(&mut self, len: usize) {
+    pub(crate) fn free_beyond(&mut self, len: usize) {
         self.chunks.truncate(self.counts.locate(len).0);
     }
 
     /// Relocates the per-chunk arrays.
-    pub fn defragment(&mut self, defrag: &mut Defrag<'_>) {
+    pub(crate) fn defragment(&mut self, defrag: &mut Defrag<'_>) {
         defrag.vec(&mut self.chunks);
         defrag.vec(&mut self.fences);
         defrag.vec(&mut self.counts.tree);
     }
 
-    pub fn defragment_chunk(&mut self, index: usize, defrag: &mut Defrag<'_>) {
+    pub(crate) fn defragment_chunk(&mut self, index: usize, defrag: &mut Defrag<'_>) {
         defrag.vec(&mut self.chunks[index].scores);
         defrag.vec(&mut self.chunks[index].members);
     }
 
     /// The position of the first item for which `before` is false. Precondition: `before`
     /// partitions the items.
-    pub fn seek(&self, before: impl Fn(f64, u32) -> bool) -> Position {
+    pub(crate) fn seek(&self, before: impl Fn(f64, u32) -> bool) -> Position {
         let position = self.seek_in_chunk(before);
         match self.chunks.get(position.chunk) {
             Some(chunk) if position.offset == chunk.len() => self.after(position.chunk),
@@ -137,7 +137,7 @@ impl Order {
     }
 
     /// Precondition: the item is absent.
-    pub fn insert(&mut self, names: &Names, score: f64, name: &[u8], member: u32) {
+    pub(crate) fn insert(&mut self, names: &Names, score: f64, name: &[u8], member: u32) {
         let mut at = self.seek_in_chunk(|s, m| names.precedes(s, m, score, name));
         if self.chunks.is_empty() {
             self.chunks = vec![Chunk { scores: vec![score], members: vec![member] }];
@@ -158,7 +158,7 @@ impl Order {
     }
 
     /// The position of an item, which must be present.
-    pub fn find(&self, names: &Names, score: f64, name: &[u8], member: u32) -> Position {
+    pub(crate) fn find(&self, names: &Names, score: f64, name: &[u8], member: u32) -> Position {
         let first = self.seek(|other, _| other < score);
         let equals = &self.chunks[first.chunk].members[first.offset..];
         // Most scores are shared by few members, and scanning those is cheaper than reading one
@@ -171,7 +171,7 @@ impl Order {
     }
 
     /// Renumbers every item's member.
-    pub fn renumber_all(&mut self, renumbered: impl Fn(u32) -> u32) {
+    pub(crate) fn renumber_all(&mut self, renumbered: impl Fn(u32) -> u32) {
         for member in self.chunks.iter_mut().flat_map(|chunk| &mut chunk.members) {
             *member = renumbered(*member);
         }
@@ -180,7 +180,13 @@ impl Order {
 
     /// Changes the score of the item at `at` in place, if it still sorts between its neighbours in
     /// the chunk.
-    pub fn try_rescore(&mut self, names: &Names, at: Position, score: f64, name: &[u8]) -> bool {
+    pub(crate) fn try_rescore(
+        &mut self,
+        names: &Names,
+        at: Position,
+        score: f64,
+        name: &[u8],
+    ) -> bool {
         let chunk = &mut self.chunks[at.chunk];
         if at.offset == 0 || at.offset + 1 == chunk.len() {
             return false;
@@ -194,14 +200,14 @@ impl Order {
     }
 
     /// Records that the member of the item at `at` has moved to map position `member`.
-    pub fn renumber(&mut self, at: Position, member: u32) {
+    pub(crate) fn renumber(&mut self, at: Position, member: u32) {
         self.chunks[at.chunk].members[at.offset] = member;
         if at.offset == 0 {
             self.fences[at.chunk].member = member;
         }
     }
 
-    pub fn remove(&mut self, at: Position) {
+    pub(crate) fn remove(&mut self, at: Position) {
         let chunk = &mut self.chunks[at.chunk];
         chunk.scores.remove(at.offset);
         chunk.members.remove(at.offset);
@@ -210,7 +216,7 @@ impl Order {
     }
 
     /// Removes the items of a range of ranks, and calls `removed` with their members.
-    pub fn remove_range(&mut self, ranks: Range<usize>, mut removed: impl FnMut(u32)) {
+    pub(crate) fn remove_range(&mut self, ranks: Range<usize>, mut removed: impl FnMut(u32)) {
         if ranks.is_empty() {
             return;
         }
@@ -235,7 +241,7 @@ impl Order {
         }
     }
 
-    pub fn rank(&self, at: Position) -> usize {
+    pub(crate) fn rank(&self, at: Position) -> usize {
         self.counts.before(at.chunk) + at.offset
     }
 
@@ -246,14 +252,14 @@ impl Order {
     }
 
     /// Precondition: `rank` is below the number of items.
-    pub fn at(&self, rank: usize) -> (f64, u32) {
+    pub(crate) fn at(&self, rank: usize) -> (f64, u32) {
         let at = self.locate(rank);
         let chunk = &self.chunks[at.chunk];
         (chunk.scores[at.offset], chunk.members[at.offset])
     }
 
     /// The items of a range of ranks, as (score, member).
-    pub fn range(&self, ranks: Range<usize>) -> Items<'_> {
+    pub(crate) fn range(&self, ranks: Range<usize>) -> Items<'_> {
         let front = self.locate(ranks.start);
         let back = self.locate(ranks.end);
         Items { chunks: &self.chunks, front, back, remaining: ranks.len() }
@@ -344,12 +350,12 @@ impl Order {
     }
 
     #[cfg(test)]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.chunks.iter().map(Chunk::len).sum()
     }
 
     #[cfg(test)]
-    pub fn assert_invariants(&self, names: &Names) {
+    pub(crate) fn assert_invariants(&self, names: &Names) {
         assert_eq!(self.fences.len(), self.chunks.len());
         let mut before = 0;
         for (index, (chunk, fence)) in self.chunks.iter().zip(&self.fences).enumerate() {
@@ -455,7 +461,7 @@ fn lowest_bit(number: usize) -> usize {
 
 /// A double-ended iterator over the items in a range of ranks.
 #[derive(Clone, Debug)]
-pub struct Items<'a> {
+pub(crate) struct Items<'a> {
     chunks: &'a [Chunk],
     front: Position,
     back: Position,

@@ -21,7 +21,7 @@ use crate::engine::types::containers::undo_log::UndoLog;
 const COMPACTION_SHARE: usize = 16;
 
 #[derive(Clone, Debug, Default)]
-pub struct Names(Indexed<Member>);
+pub(crate) struct Names(Indexed<Member>);
 
 #[derive(Clone, Debug)]
 struct Member {
@@ -52,19 +52,19 @@ impl Named for Member {
 
 impl Names {
     /// Precondition: `member` is a position in the map.
-    pub fn name(&self, member: u32) -> &[u8] {
+    pub(crate) fn name(&self, member: u32) -> &[u8] {
         self.entry(member).0
     }
 
     /// Whether an item comes before a score and name. Its own name is likely a cache miss, so it is
     /// read only to break a tie.
     #[inline(always)]
-    pub fn precedes(&self, score: f64, member: u32, other_score: f64, other: &[u8]) -> bool {
+    pub(crate) fn precedes(&self, score: f64, member: u32, other_score: f64, other: &[u8]) -> bool {
         if score == other_score { self.name(member) < other } else { score < other_score }
     }
 
     #[cfg(test)]
-    pub fn score(&self, member: u32) -> f64 {
+    pub(crate) fn score(&self, member: u32) -> f64 {
         self.entry(member).1
     }
 
@@ -84,30 +84,30 @@ impl Names {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Ordered {
+pub(crate) struct Ordered {
     names: Names,
     order: Order,
     /// The sum of the lengths of all members.
     member_bytes: usize,
     /// The sum of the sizes of their allocations.
     member_footprint: usize,
-    pub undo_log: UndoLog<Self>,
+    pub(crate) undo_log: UndoLog<Self>,
 }
 
 impl Ordered {
     /// Builds the set from distinct, sorted members.
-    pub fn from_sorted<'a>(items: impl Iterator<Item = (&'a [u8], f64)>) -> Self {
+    pub(crate) fn from_sorted<'a>(items: impl Iterator<Item = (&'a [u8], f64)>) -> Self {
         let mut set = Self::default();
         items.for_each(|(name, score)| _ = set.push(name, score));
         set.order = Order::from_sorted(set.names.0.iter().map(|member| member.score).zip(0..));
         set
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.names.0.len()
     }
 
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.member_bytes + self.len() * super::MEMBER_OVERHEAD_BYTES
     }
 
@@ -152,17 +152,17 @@ impl Ordered {
         self.order.free_beyond(self.len().saturating_sub(position));
     }
 
-    pub fn score(&self, name: &[u8]) -> Option<f64> {
+    pub(crate) fn score(&self, name: &[u8]) -> Option<f64> {
         self.names.find(name).map(|(_, score)| score)
     }
 
-    pub fn rank(&self, name: &[u8]) -> Option<usize> {
+    pub(crate) fn rank(&self, name: &[u8]) -> Option<usize> {
         let (member, score) = self.names.find(name)?;
         Some(self.order.rank(self.order.find(&self.names, score, name, member)))
     }
 
     /// Adds a member or updates its score, and returns the previous score.
-    pub fn insert(&mut self, name: &[u8], score: f64) -> Option<f64> {
+    pub(crate) fn insert(&mut self, name: &[u8], score: f64) -> Option<f64> {
         let Some((member, old)) = self.names.find(name) else {
             self.add(name, score);
             return None;
@@ -214,7 +214,7 @@ impl Ordered {
         });
     }
 
-    pub fn remove(&mut self, name: &[u8]) -> Option<f64> {
+    pub(crate) fn remove(&mut self, name: &[u8]) -> Option<f64> {
         let (member, score) = self.names.find(name)?;
         self.order.remove(self.order.find(&self.names, score, name, member));
         self.forget(member);
@@ -222,7 +222,7 @@ impl Ordered {
     }
 
     /// Precondition: the range is in bounds.
-    pub fn remove_range(&mut self, ranks: Range<usize>) {
+    pub(crate) fn remove_range(&mut self, ranks: Range<usize>) {
         if ranks.len() >= self.len() / COMPACTION_SHARE {
             return self.remove_many(ranks);
         }
@@ -238,28 +238,28 @@ impl Ordered {
 
     /// The number of items whose score satisfies `before`. Precondition: `before` partitions the
     /// scores.
-    pub fn count_before(&self, before: impl Fn(f64) -> bool) -> usize {
+    pub(crate) fn count_before(&self, before: impl Fn(f64) -> bool) -> usize {
         self.order.rank(self.order.seek(|score, _| before(score)))
     }
 
     /// Precondition: `rank < len`.
-    pub fn at_rank(&self, rank: usize) -> (&[u8], f64) {
+    pub(crate) fn at_rank(&self, rank: usize) -> (&[u8], f64) {
         let (score, member) = self.order.at(rank);
         (self.names.name(member), score)
     }
 
     /// The entry at a position of the map. Precondition: `position < len`.
-    pub fn at(&self, position: usize) -> (&[u8], f64) {
+    pub(crate) fn at(&self, position: usize) -> (&[u8], f64) {
         self.names.entry(position as u32)
     }
 
     /// All entries, in map order.
-    pub fn entries(&self) -> impl Iterator<Item = (&[u8], f64)> {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (&[u8], f64)> {
         self.names.0.iter().map(|member| (&*member.name, member.score))
     }
 
     /// Precondition: the range is in bounds.
-    pub fn range(&self, ranks: Range<usize>) -> OrderedRange<'_> {
+    pub(crate) fn range(&self, ranks: Range<usize>) -> OrderedRange<'_> {
         OrderedRange {
             names: &self.names,
             items: self.order.range(ranks),
@@ -268,7 +268,7 @@ impl Ordered {
     }
 
     #[cfg(test)]
-    pub fn assert_invariants(&self) {
+    pub(crate) fn assert_invariants(&self) {
         self.order.assert_invariants(&self.names);
         assert_eq!(self.order.len(), self.len());
         assert_eq!(self.member_bytes, self.entries().map(|(name, _)| name.len()).sum::<usize>());

@@ -32,30 +32,30 @@ const _: () = assert!(ITEM_OVERHEAD_BYTES + MEMBER_BYTES_MAX < FLOAT as usize);
 
 /// An empty set has no allocation.
 #[derive(Clone, Debug, Default)]
-pub struct Packed {
+pub(crate) struct Packed {
     bytes: Box<[u8]>,
 }
 
 impl Packed {
-    pub fn fits(len: usize, member: &[u8]) -> bool {
+    pub(crate) fn fits(len: usize, member: &[u8]) -> bool {
         len <= LEN_MAX && member.len() <= MEMBER_BYTES_MAX
     }
 
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         counts(&self.bytes).0
     }
 
     /// The accounted size.
     #[inline]
-    pub fn logical_bytes(&self) -> usize {
+    pub(crate) fn logical_bytes(&self) -> usize {
         let (len, member_bytes) = counts(&self.bytes);
         len * ITEM_OVERHEAD_BYTES + member_bytes
     }
 
     /// The size of the allocation.
     #[inline]
-    pub fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         self.bytes.len()
     }
 
@@ -68,22 +68,22 @@ impl Packed {
         defrag.slice(&mut self.bytes);
     }
 
-    pub fn score(&self, member: &[u8]) -> Option<f64> {
+    pub(crate) fn score(&self, member: &[u8]) -> Option<f64> {
         self.find(member).map(|(_, _, score)| score)
     }
 
-    pub fn rank(&self, member: &[u8]) -> Option<usize> {
+    pub(crate) fn rank(&self, member: &[u8]) -> Option<usize> {
         self.find(member).map(|(rank, _, _)| rank)
     }
 
     /// Precondition: `member` is absent, and fits.
-    pub fn insert(&mut self, member: &[u8], score: f64) {
+    pub(crate) fn insert(&mut self, member: &[u8], score: f64) {
         debug_assert!(Self::fits(self.len() + 1, member));
         edit(&mut self.bytes, |bytes| insert(bytes, member, score));
     }
 
     /// Updates the score of an existing member, and returns the previous score.
-    pub fn update(&mut self, member: &[u8], score: f64) -> Option<f64> {
+    pub(crate) fn update(&mut self, member: &[u8], score: f64) -> Option<f64> {
         let (_, extent, old) = self.find(member)?;
         if old != score {
             edit(&mut self.bytes, |bytes| {
@@ -94,14 +94,14 @@ impl Packed {
         Some(old)
     }
 
-    pub fn remove(&mut self, member: &[u8]) -> Option<f64> {
+    pub(crate) fn remove(&mut self, member: &[u8]) -> Option<f64> {
         let (_, extent, score) = self.find(member)?;
         edit(&mut self.bytes, |bytes| cut(bytes, extent, 1, member.len()));
         Some(score)
     }
 
     /// Precondition: the range is in bounds.
-    pub fn remove_range(&mut self, ranks: Range<usize>) {
+    pub(crate) fn remove_range(&mut self, ranks: Range<usize>) {
         if ranks.is_empty() {
             return;
         }
@@ -113,7 +113,7 @@ impl Packed {
 
     /// The number of items whose score satisfies `before`. Precondition: `before` partitions the
     /// scores.
-    pub fn count_before(&self, before: impl Fn(f64) -> bool) -> usize {
+    pub(crate) fn count_before(&self, before: impl Fn(f64) -> bool) -> usize {
         extents(&self.bytes).take_while(|extent| before(item(&self.bytes, extent.start).1)).count()
     }
 
@@ -122,13 +122,13 @@ impl Packed {
     }
 
     /// Precondition: `rank < len`.
-    pub fn at(&self, rank: usize) -> (&[u8], f64) {
+    pub(crate) fn at(&self, rank: usize) -> (&[u8], f64) {
         let extent = extents(&self.bytes).nth(rank).expect("invariant: ranks are below the length");
         item(&self.bytes, extent.start)
     }
 
     /// Precondition: the range is in bounds.
-    pub fn range(&self, ranks: Range<usize>) -> PackedRange<'_> {
+    pub(crate) fn range(&self, ranks: Range<usize>) -> PackedRange<'_> {
         let mut offsets = Offsets([HEADER_BYTES as u16; LEN_MAX + 1]);
         for (slot, extent) in offsets.0[1..=ranks.end].iter_mut().zip(extents(&self.bytes)) {
             *slot = extent.end as u16;
@@ -162,19 +162,19 @@ pub(super) struct PackedDraft {
 
 impl PackedDraft {
     #[inline]
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let last = (f64::NEG_INFINITY, HEADER_BYTES);
         Self { draft: Draft::new(HEADER_BYTES), member_bytes: 0, last, is_sorted: true }
     }
 
     #[inline]
-    pub fn logical_bytes(&self) -> usize {
+    pub(crate) fn logical_bytes(&self) -> usize {
         self.draft.len() * ITEM_OVERHEAD_BYTES + self.member_bytes
     }
 
     /// Returns false if the member exists or does not fit.
     #[inline]
-    pub fn try_push(&mut self, member: &[u8], score: f64) -> bool {
+    pub(crate) fn try_push(&mut self, member: &[u8], score: f64) -> bool {
         if !Packed::fits(self.draft.len() + 1, member)
             || !self.draft.admit(member, |bytes, offset| item(bytes, offset).0)
         {
@@ -192,7 +192,7 @@ impl PackedDraft {
         true
     }
 
-    pub fn finish(&self) -> Packed {
+    pub(crate) fn finish(&self) -> Packed {
         if self.draft.len() == 0 {
             return Packed::default();
         }

@@ -24,7 +24,7 @@ const ITEM_BYTES: usize = 152;
 const RELOCATED_GROUPS_MAX: usize = 32;
 
 #[derive(Clone, Default)]
-pub struct Groups {
+pub(crate) struct Groups {
     by_name: BTreeMap<SmallBytes, Group>,
     /// The group that [`Groups::get_mut`] returned last. Invariant: it exists.
     open: Option<SmallBytes>,
@@ -37,7 +37,7 @@ pub struct Groups {
 
 impl Groups {
     /// The accounted size, which is the same on every node.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.closed_bytes + self.open.as_ref().map_or(0, |name| self.by_name[name].bytes())
     }
 
@@ -87,7 +87,7 @@ impl Groups {
         shared
     }
 
-    pub fn get_mut(&mut self, name: &[u8]) -> Option<&mut Group> {
+    pub(crate) fn get_mut(&mut self, name: &[u8]) -> Option<&mut Group> {
         if self.open.as_deref() == Some(name) {
             return self.by_name.get_mut(name);
         }
@@ -103,7 +103,7 @@ impl Groups {
     }
 
     /// Adds a group. Returns false, and changes nothing, if the name is taken.
-    pub fn insert(&mut self, name: SmallBytes, group: Group) -> bool {
+    pub(crate) fn insert(&mut self, name: SmallBytes, group: Group) -> bool {
         if self.by_name.contains_key(&name) {
             return false;
         }
@@ -115,7 +115,7 @@ impl Groups {
     }
 
     /// Returns whether there was such a group.
-    pub fn remove(&mut self, name: &[u8]) -> bool {
+    pub(crate) fn remove(&mut self, name: &[u8]) -> bool {
         let Some((name, group)) = self.take(name) else { return false };
         self.undo_log.note(name.len() + group.bytes(), |groups| _ = groups.insert(name, group));
         true

@@ -19,10 +19,10 @@ mod tests;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 
-pub use group::{Consumer, DELIVERIES_MAX, Delivery, Group, Name, PENDING_BYTES};
-pub use groups::Groups;
-pub use log::{ENTRY_BYTES_MAX, Entry, StreamLog};
-pub use producers::{Counts, Limits, Producers, Sent};
+pub(crate) use group::{Consumer, DELIVERIES_MAX, Delivery, Group, Name, PENDING_BYTES};
+pub(crate) use groups::Groups;
+pub(crate) use log::{ENTRY_BYTES_MAX, Entry, StreamLog};
+pub(crate) use producers::{Counts, Limits, Producers};
 
 use super::containers::undo_log::UndoLog;
 use crate::engine::base::bytes::SmallBytes;
@@ -35,7 +35,7 @@ pub struct StreamId {
 }
 
 impl StreamId {
-    pub const MIN: Self = Self { ms: 0, seq: 0 };
+    pub(crate) const MIN: Self = Self { ms: 0, seq: 0 };
     pub const MAX: Self = Self { ms: u64::MAX, seq: u64::MAX };
 
     /// The immediate successor of this id.
@@ -64,9 +64,9 @@ impl fmt::Display for StreamId {
 #[derive(Clone, Debug, Default)]
 pub struct Stream {
     pub log: StreamLog,
-    pub groups: Groups,
+    pub(crate) groups: Groups,
     /// `None` until an idempotent producer is used.
-    pub producers: Option<Box<Producers>>,
+    pub(crate) producers: Option<Box<Producers>>,
     /// Undoes the creation of `producers`. Each part has its own undo log.
     undo_log: UndoLog<Self>,
 }
@@ -97,30 +97,20 @@ impl Stream {
         allocated(size_of::<Self>()) + self.log.footprint() + self.groups.footprint() + producers
     }
 
-    pub fn producers_mut(&mut self) -> &mut Producers {
+    pub(crate) fn producers_mut(&mut self) -> &mut Producers {
         if self.producers.is_none() {
             self.undo_log.note(0, |stream| stream.producers = None);
         }
         self.producers.get_or_insert_default()
     }
 
-    /// A released alias of [`Groups::insert`]. Precondition: no group has this name.
-    pub fn add_group(&mut self, name: SmallBytes, group: Group) {
-        self.groups.insert(name, group);
-    }
-
-    /// A released alias of [`Groups::remove`].
-    pub fn remove_group(&mut self, name: &[u8]) -> bool {
-        self.groups.remove(name)
-    }
-
     /// Whether any group has not yet read or acknowledged the entry.
-    pub fn is_needed(&self, id: StreamId) -> bool {
+    pub(crate) fn is_needed(&self, id: StreamId) -> bool {
         self.groups.values().any(|group| group.last_id() < id || group.delivery(id).is_some())
     }
 
     /// Removes the entry from the pending lists of all groups.
-    pub fn forget_references(&mut self, id: StreamId) {
+    pub(crate) fn forget_references(&mut self, id: StreamId) {
         let pending = self.groups.iter().filter(|(_, group)| group.delivery(id).is_some());
         let names: Vec<SmallBytes> = pending.map(|(name, _)| name.clone()).collect();
         for name in names {

@@ -16,19 +16,19 @@ use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::rdb::{Bytes, Input, RdbError, Result, new_only};
 
 pub(in crate::engine) mod tag {
-    pub const LISTPACK: u8 = 0;
-    pub const COUNTERS: u8 = 1;
-    pub const GROUP: u8 = 2;
-    pub const PENDING: u8 = 3;
-    pub const CONSUMER: u8 = 4;
+    pub(crate) const LISTPACK: u8 = 0;
+    pub(crate) const COUNTERS: u8 = 1;
+    pub(crate) const GROUP: u8 = 2;
+    pub(crate) const PENDING: u8 = 3;
+    pub(crate) const CONSUMER: u8 = 4;
     /// The id of an entry that is pending for the current consumer.
-    pub const OWNED: u8 = 5;
-    pub const RELEASED: u8 = 6;
-    pub const GROUP_END: u8 = 7;
-    pub const PRODUCER_LIMITS: u8 = 8;
-    pub const PRODUCER: u8 = 9;
-    pub const SENT: u8 = 10;
-    pub const PRODUCER_COUNTS: u8 = 11;
+    pub(crate) const OWNED: u8 = 5;
+    pub(crate) const RELEASED: u8 = 6;
+    pub(crate) const GROUP_END: u8 = 7;
+    pub(crate) const PRODUCER_LIMITS: u8 = 8;
+    pub(crate) const PRODUCER: u8 = 9;
+    pub(crate) const SENT: u8 = 10;
+    pub(crate) const PRODUCER_COUNTS: u8 = 11;
 }
 
 pub(super) fn read(stream: &mut Stream, input: &mut Input<'_>) -> Result<()> {

@@ -31,7 +31,7 @@ const PRODUCER_BYTES: usize = 120;
 const BOX_BYTES: usize = 96;
 
 #[derive(Clone, Debug, Hash)]
-pub struct Producers {
+pub(crate) struct Producers {
     limits: Limits,
     entries: ChunkedMap<StreamId, Sent>,
     by_name: ChunkedMap<Name, Chunk<Producer>>,
@@ -43,24 +43,24 @@ pub struct Producers {
 
 /// How long names are remembered, and how many per producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Limits {
-    pub seconds: u64,
-    pub names: u64,
+pub(crate) struct Limits {
+    pub(crate) seconds: u64,
+    pub(crate) names: u64,
 }
 
 /// The total number of named entries added, and of duplicates rejected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Counts {
-    pub added: u64,
-    pub duplicates: u64,
+pub(crate) struct Counts {
+    pub(crate) added: u64,
+    pub(crate) duplicates: u64,
 }
 
 /// An entry's producer, its name, and when it was added.
 #[derive(Clone, Debug, Hash)]
-pub struct Sent {
-    pub producer: Name,
-    pub name: Name,
-    pub at_ms: Millis,
+pub(crate) struct Sent {
+    pub(crate) producer: Name,
+    pub(crate) name: Name,
+    pub(crate) at_ms: Millis,
 }
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -82,8 +82,8 @@ impl Producer {
 }
 
 impl Limits {
-    pub const SECONDS_MAX: u64 = 86_400;
-    pub const NAMES_MAX: u64 = 10_000;
+    pub(crate) const SECONDS_MAX: u64 = 86_400;
+    pub(crate) const NAMES_MAX: u64 = 10_000;
 
     pub(super) fn are_sound(self) -> bool {
         (1..=Self::SECONDS_MAX).contains(&self.seconds)
@@ -109,7 +109,7 @@ impl Default for Producers {
 
 impl Producers {
     /// `None` if the limits are out of range.
-    pub fn new(limits: Limits, counts: Counts) -> Option<Self> {
+    pub(crate) fn new(limits: Limits, counts: Counts) -> Option<Self> {
         let (entries, by_name, name_bytes, undo_log) = Default::default();
         limits.are_sound().then_some(Self {
             limits,
@@ -122,7 +122,7 @@ impl Producers {
     }
 
     /// The accounted size, which is the same on every node.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         BASE_BYTES
             + self.entries.len() * ENTRY_BYTES
             + self.by_name.len() * PRODUCER_BYTES
@@ -186,12 +186,12 @@ impl Producers {
         }
     }
 
-    pub fn limits(&self) -> Limits {
+    pub(crate) fn limits(&self) -> Limits {
         self.limits
     }
 
     /// Sets the limits. If they change, all names are forgotten.
-    pub fn set_limits(&mut self, limits: Limits) {
+    pub(crate) fn set_limits(&mut self, limits: Limits) {
         if limits != self.limits {
             let emptied = Self::new(limits, self.counts).unwrap_or_default();
             let mut previous = std::mem::replace(self, emptied);
@@ -200,7 +200,7 @@ impl Producers {
         }
     }
 
-    pub fn counts(&self) -> Counts {
+    pub(crate) fn counts(&self) -> Counts {
         self.counts
     }
 
@@ -210,27 +210,27 @@ impl Producers {
     }
 
     /// The number of remembered entries, including expired ones.
-    pub fn entry_count(&self) -> usize {
+    pub(crate) fn entry_count(&self) -> usize {
         self.entries.len()
     }
 
     /// The remembered entries, in id order.
-    pub fn entries(&self) -> impl Iterator<Item = (StreamId, &Sent)> {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (StreamId, &Sent)> {
         self.entries.iter().map(|(id, sent)| (*id, sent))
     }
 
     /// The remembered entries, starting at id `first`.
-    pub fn entries_from(&self, first: StreamId) -> impl Iterator<Item = (StreamId, &Sent)> {
+    pub(crate) fn entries_from(&self, first: StreamId) -> impl Iterator<Item = (StreamId, &Sent)> {
         self.entries.range(first..).map(|(id, sent)| (*id, sent))
     }
 
     /// The oldest remembered entry of a producer.
-    pub fn oldest_of(&self, producer: &[u8]) -> Option<StreamId> {
+    pub(crate) fn oldest_of(&self, producer: &[u8]) -> Option<StreamId> {
         self.by_name.get(producer)?.order.front().copied()
     }
 
     /// How many producers and entries are remembered.
-    pub fn tracked(&self, now_ms: Millis) -> (usize, usize) {
+    pub(crate) fn tracked(&self, now_ms: Millis) -> (usize, usize) {
         let (mut producers, mut entries) = (0, 0);
         let newest_first = self.entries.iter().rev();
         for (id, sent) in newest_first.take_while(|it| !self.limits.is_over(it.1.at_ms, now_ms)) {
@@ -241,7 +241,12 @@ impl Producers {
     }
 
     /// Looks up the entry that the producer sent under this name and, if found, counts a duplicate.
-    pub fn find(&mut self, producer: &[u8], name: &[u8], now_ms: Millis) -> Option<StreamId> {
+    pub(crate) fn find(
+        &mut self,
+        producer: &[u8],
+        name: &[u8],
+        now_ms: Millis,
+    ) -> Option<StreamId> {
         self.forget_old(now_ms);
         let id = *self.by_name.get(producer)?.ids.get(name)?;
         self.counts.duplicates += 1;
@@ -250,7 +255,7 @@ impl Producers {
     }
 
     /// Remembers a new entry, unless its name is known.
-    pub fn add(&mut self, id: StreamId, producer: &[u8], name: &[u8], at_ms: Millis) {
+    pub(crate) fn add(&mut self, id: StreamId, producer: &[u8], name: &[u8], at_ms: Millis) {
         self.forget_old(at_ms);
         self.counts.added += 1;
         self.undo_log.note(0, |producers| producers.counts.added -= 1);
@@ -259,7 +264,13 @@ impl Producers {
 
     /// Restores a remembered entry from a snapshot. Returns false if it is inconsistent with the
     /// others.
-    pub fn restore(&mut self, id: StreamId, producer: &[u8], name: &[u8], at_ms: Millis) -> bool {
+    pub(crate) fn restore(
+        &mut self,
+        id: StreamId,
+        producer: &[u8],
+        name: &[u8],
+        at_ms: Millis,
+    ) -> bool {
         let is_next = self.entries.last_key_value().is_none_or(|(last, _)| *last < id);
         is_next && self.restore_unordered(id, producer, name, at_ms)
     }

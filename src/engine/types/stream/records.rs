@@ -23,7 +23,7 @@ use crate::engine::types::resume::Position;
 
 /// The kind of an item of a stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum StreamItem {
+pub(crate) enum StreamItem {
     #[default]
     Entry = 0,
     Group = 1,

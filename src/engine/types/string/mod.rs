@@ -78,7 +78,7 @@ pub struct Digits(itoa::Buffer, Vec<u8>);
 
 impl StringValue {
     #[inline]
-    pub fn from_bytes(bytes: &[u8]) -> Self {
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Self {
         if bytes.len() <= INLINE_MAX {
             if let Some(integer) = maybe_integer(bytes) {
                 return Self(Repr::Integer(integer));
@@ -95,7 +95,7 @@ impl StringValue {
 
     /// Creates a value that shares `bytes`, if they are long enough to be worth it. Only these
     /// bytes are accounted, so their buffer should contain little else.
-    pub fn from_shared(bytes: SharedBytes) -> Self {
+    pub(crate) fn from_shared(bytes: SharedBytes) -> Self {
         let len = bytes.len();
         // A header in the buffer can push a value of a round size into the next size class.
         let wastes =
@@ -108,7 +108,7 @@ impl StringValue {
 
     /// A shared handle to the bytes, for storing or sending without a copy, if they are long enough
     /// to be worth it.
-    pub fn shared(&self) -> Option<SharedBytes> {
+    pub(crate) fn shared(&self) -> Option<SharedBytes> {
         match &self.0 {
             Repr::Shared(bytes) if bytes.len() >= SHARED_LEN_MIN => Some(SharedBytes::clone(bytes)),
             Repr::Growing(bytes) if bytes.len() >= SHARED_LEN_MIN => {
@@ -119,26 +119,18 @@ impl StringValue {
     }
 
     /// Creates a value as if it had been modified in place.
-    pub fn from_vec(bytes: Vec<u8>) -> Self {
+    pub(crate) fn from_vec(bytes: Vec<u8>) -> Self {
         Self(Repr::Growing(Arc::new(bytes)))
     }
 
-    pub const fn from_integer(integer: i64) -> Self {
+    pub(crate) const fn from_integer(integer: i64) -> Self {
         Self(Repr::Integer(integer))
-    }
-
-    /// Replaces the content, reusing the allocation if it has the right size.
-    #[inline]
-    pub fn set(&mut self, bytes: &[u8]) {
-        if !self.overwrite(bytes) {
-            *self = Self::from_bytes(bytes);
-        }
     }
 
     /// Replaces the content only if the representation and size stay the same. Returns whether it
     /// did.
     #[inline(always)]
-    pub fn overwrite(&mut self, new: &[u8]) -> bool {
+    pub(crate) fn overwrite(&mut self, new: &[u8]) -> bool {
         match &mut self.0 {
             Repr::Heap(old) if old.len() == new.len() => copy_cold(old, new),
             Repr::Inline { len, bytes }
@@ -188,7 +180,7 @@ impl StringValue {
     }
 
     /// The value as an integer, if the string is a canonical decimal integer.
-    pub fn integer(&self) -> Option<i64> {
+    pub(crate) fn integer(&self) -> Option<i64> {
         match &self.0 {
             Repr::Integer(integer) => Some(*integer),
             Repr::Chunked(_) => None,
@@ -203,7 +195,7 @@ impl StringValue {
     }
 
     /// Writes `patch` at `offset`, zero-padding the string if necessary. Returns the new length.
-    pub fn set_range(&mut self, offset: usize, patch: &[u8]) -> usize {
+    pub(crate) fn set_range(&mut self, offset: usize, patch: &[u8]) -> usize {
         let end = offset + patch.len();
         let len = self.len().max(end);
         if len < CHUNKED_LEN_MIN {
@@ -217,7 +209,7 @@ impl StringValue {
     }
 
     /// The bytes for in-place modification, zero-padded to at least `len`.
-    pub fn extend_to(&mut self, len: usize) -> &mut [u8] {
+    pub(crate) fn extend_to(&mut self, len: usize) -> &mut [u8] {
         let bytes = self.bytes_mut();
         if bytes.len() < len {
             reserve(bytes, len);
@@ -227,7 +219,7 @@ impl StringValue {
     }
 
     /// The name that OBJECT ENCODING returns.
-    pub fn encoding(&self) -> &'static str {
+    pub(crate) fn encoding(&self) -> &'static str {
         match &self.0 {
             Repr::Integer(_) => "int",
             Repr::Inline { .. } => "embstr",
@@ -239,7 +231,7 @@ impl StringValue {
 
     /// The size of the heap allocation, excluding spare capacity, if the string were plain.
     #[inline]
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         match &self.0 {
             Repr::Integer(_) | Repr::Inline { .. } => 0,
             Repr::Heap(bytes) => bytes.len(),
@@ -250,7 +242,7 @@ impl StringValue {
     }
 
     /// Whether the string has been modified in place, which OBJECT ENCODING reveals.
-    pub fn is_growing(&self) -> bool {
+    pub(crate) fn is_growing(&self) -> bool {
         matches!(self.0, Repr::Growing(_) | Repr::Chunked(_))
     }
 
@@ -281,7 +273,7 @@ impl StringValue {
     }
 
     /// The bytes in one piece, for in-place modification.
-    pub fn bytes_mut(&mut self) -> &mut Vec<u8> {
+    pub(crate) fn bytes_mut(&mut self) -> &mut Vec<u8> {
         if !matches!(self.0, Repr::Growing(_)) {
             let old = std::mem::replace(&mut self.0, Repr::Integer(0));
             let bytes = match old {
@@ -358,7 +350,7 @@ impl<'a> StringRef<'a> {
     }
 
     /// A copy in the same form.
-    pub fn to_value(self) -> StringValue {
+    pub(crate) fn to_value(self) -> StringValue {
         match self.0 {
             Borrowed::Bytes(bytes) => StringValue::from_bytes(bytes),
             Borrowed::Value(value) => value.clone(),
@@ -399,7 +391,7 @@ impl<'a> StringRef<'a> {
     }
 
     #[inline]
-    pub fn integer(self) -> Option<i64> {
+    pub(crate) fn integer(self) -> Option<i64> {
         match self.0 {
             Borrowed::Bytes(bytes) => maybe_integer(bytes),
             Borrowed::Value(value) => value.integer(),
@@ -409,7 +401,7 @@ impl<'a> StringRef<'a> {
     }
 
     #[inline]
-    pub fn shared(self) -> Option<SharedBytes> {
+    pub(crate) fn shared(self) -> Option<SharedBytes> {
         match self.0 {
             Borrowed::Bytes(_) | Borrowed::Compressed(_) => None,
             Borrowed::Value(value) => value.shared(),
@@ -417,11 +409,11 @@ impl<'a> StringRef<'a> {
     }
 
     #[inline]
-    pub fn is_growing(self) -> bool {
+    pub(crate) fn is_growing(self) -> bool {
         matches!(self.0, Borrowed::Value(value) if value.is_growing())
     }
 
-    pub fn encoding(self) -> &'static str {
+    pub(crate) fn encoding(self) -> &'static str {
         match self.0 {
             Borrowed::Bytes(bytes) if maybe_integer(bytes).is_some() => "int",
             Borrowed::Bytes(bytes) if bytes.len() <= EMBSTR_LEN_MAX => "embstr",
@@ -432,7 +424,7 @@ impl<'a> StringRef<'a> {
     }
 
     #[inline]
-    pub fn heap_bytes(self) -> usize {
+    pub(crate) fn heap_bytes(self) -> usize {
         match self.0 {
             Borrowed::Bytes(bytes) => heap_bytes_of(bytes.len()),
             Borrowed::Compressed(it) => heap_bytes_of(it.len()),
@@ -478,7 +470,7 @@ impl Default for StringValue {
 impl Reply {
     /// A string value as a bulk string.
     #[inline]
-    pub fn string<'a>(&mut self, value: impl Into<StringRef<'a>>) {
+    pub(crate) fn string<'a>(&mut self, value: impl Into<StringRef<'a>>) {
         let value = value.into();
         let mut digits = Digits::default();
         match value.0 {
@@ -575,8 +567,9 @@ mod tests {
             );
             for next in samples {
                 let mut changed = value.clone();
-                changed.set(next);
-                assert_eq!(changed, StringValue::from_bytes(next));
+                if changed.overwrite(next) {
+                    assert_eq!(changed, StringValue::from_bytes(next));
+                }
                 let mut grown = value.clone();
                 assert_eq!(grown.append(next), sample.len() + next.len());
                 assert_eq!(grown.to_vec(), [sample, next].concat());

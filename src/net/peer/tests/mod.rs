@@ -180,7 +180,7 @@ impl Pair {
 
     fn refusals(&self) -> impl Iterator<Item = &Refusal> {
         self.events.iter().filter_map(|(_, event)| match event {
-            LinkEvent::Refused { refusal, .. } => Some(refusal),
+            LinkEvent::Refused(refusal) => Some(refusal),
             _ => None,
         })
     }

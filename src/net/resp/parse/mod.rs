@@ -19,10 +19,10 @@ use super::inline;
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// The maximum number of arguments.
-    pub words_max: i64,
+    pub(crate) words_max: i64,
     /// The maximum size of one argument: `proto-max-bulk-len`.
-    pub bulk_bytes_max: i64,
-    pub authentication: Authentication,
+    pub(crate) bulk_bytes_max: i64,
+    pub(crate) authentication: Authentication,
 }
 
 /// A client that has not authenticated may send small requests only.
@@ -124,7 +124,7 @@ impl Arguments {
     }
 
     /// Releases the separately buffered arguments. Call this once the request has been handled.
-    pub fn drop_long(&mut self) {
+    pub(crate) fn drop_long(&mut self) {
         self.long.clear();
     }
 
@@ -166,19 +166,19 @@ pub struct ParseState {
 impl ParseState {
     /// The input range that the partly received argument would occupy. It extends past the end of
     /// the input.
-    pub fn cut(&self) -> Option<&Range<usize>> {
+    pub(crate) fn cut(&self) -> Option<&Range<usize>> {
         self.cut.as_ref()
     }
 
     /// Takes that range, so that the caller can receive the argument into a separate buffer and
     /// pass it to [`ParseState::put_long`].
-    pub fn take_cut(&mut self) -> Option<Range<usize>> {
+    pub(crate) fn take_cut(&mut self) -> Option<Range<usize>> {
         self.cut.take()
     }
 
     /// Supplies the argument at offset `start` from a separate buffer. The input continues with the
     /// bytes after the argument's CRLF.
-    pub fn put_long(&mut self, start: usize, argument: Attachment) {
+    pub(crate) fn put_long(&mut self, start: usize, argument: Attachment) {
         self.bytes_min = 0;
         self.cut = None;
         self.long.push((start, argument));
@@ -190,17 +190,17 @@ impl ParseState {
     }
 
     #[inline]
-    pub fn has_long(&self) -> bool {
+    pub(crate) fn has_long(&self) -> bool {
         !self.long.is_empty()
     }
 
     /// The total size of the separately buffered arguments.
-    pub fn long_bytes(&self) -> usize {
+    pub(crate) fn long_bytes(&self) -> usize {
         self.long.iter().map(|(_, argument)| argument.buffer.len()).sum()
     }
 
     /// Releases the separately buffered arguments. Call this once the request is consumed.
-    pub fn drop_long(&mut self) {
+    pub(crate) fn drop_long(&mut self) {
         self.long.clear();
     }
 }

@@ -4,7 +4,7 @@ use crate::node::shared::contact::Credentials;
 
 /// Adds the cause and the fix to `failure`, which is an error reply or the reason why a connection
 /// failed. Returns `None` if it has nothing to do with credentials.
-pub fn explain(failure: &str, credentials: &Credentials) -> Option<String> {
+pub(crate) fn explain(failure: &str, credentials: &Credentials) -> Option<String> {
     // RAFT.NODE ADD has more arguments than a client may send before it has authenticated.
     let is_too_long = failure.starts_with("ERR Protocol error: unauthenticated");
     let failure = if is_too_long { "NOAUTH Authentication required." } else { failure };

@@ -67,14 +67,14 @@ fn write_nodes(reply: &mut Reply, nodes: &[FreshNode]) {
 }
 
 /// The node that answers RAFT.CLUSTER STATE, and its cluster.
-pub struct Identity {
-    pub node: FreshNode,
+pub(crate) struct Identity {
+    pub(crate) node: FreshNode,
     /// `None` if the node is not in a cluster.
-    pub cluster: Option<ClusterId>,
+    pub(crate) cluster: Option<ClusterId>,
 }
 
 /// Reads the identity from a reply; `None` if the reply is not one to RAFT.CLUSTER STATE.
-pub fn identity(reply: &client::Reply) -> Option<Identity> {
+pub(crate) fn identity(reply: &client::Reply) -> Option<Identity> {
     let client::Reply::Array(items) = reply else { return None };
     let [own, cluster, _, ..] = &items[..] else { return None };
     let [node] = &read_nodes(own)?[..] else { return None };
@@ -86,7 +86,7 @@ pub fn identity(reply: &client::Reply) -> Option<Identity> {
 }
 
 /// Reads a whole reply to RAFT.CLUSTER STATE; `None` if it is another reply.
-pub fn understand(reply: &client::Reply) -> Option<Answer> {
+pub(crate) fn understand(reply: &client::Reply) -> Option<Answer> {
     let client::Reply::Array(items) = reply else { return None };
     let [own, cluster, nodes, ..] = &items[..] else { return None };
     let [node] = &read_nodes(own)?[..] else { return None };

@@ -19,31 +19,31 @@ use crate::tls::Gate;
 
 /// A member of a cluster that has connected to this node as if it were a fellow member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InboundPeer {
+pub(crate) struct InboundPeer {
     /// `None` if the hello was unreadable, because the peer has a different version or keys.
-    pub cluster: Option<ClusterId>,
+    pub(crate) cluster: Option<ClusterId>,
     /// The peer's node name.
-    pub name: String,
-    pub from: IpAddr,
+    pub(crate) name: String,
+    pub(crate) from: IpAddr,
     /// It may be sent the password: it has proved that it knows it, has passed peer authentication,
     /// or is on this machine.
-    pub is_trusted: bool,
+    pub(crate) is_trusted: bool,
 }
 
 impl InboundPeer {
     /// A peer of which only the address is known.
-    pub fn unidentified(from: IpAddr) -> Self {
+    pub(crate) fn unidentified(from: IpAddr) -> Self {
         Self { cluster: None, name: String::new(), from, is_trusted: false }
     }
 
     /// Whether the peer's node name is its client address.
-    pub fn is_named_by_address(&self) -> bool {
+    pub(crate) fn is_named_by_address(&self) -> bool {
         HostPort::parse(&self.name).is_ok()
     }
 
     /// The peer's possible client addresses, most likely first. `own_port` is this node's client
     /// port: nodes on separate machines tend to use the same one.
-    pub fn client_addresses(&self, own_port: u16) -> Vec<String> {
+    pub(crate) fn client_addresses(&self, own_port: u16) -> Vec<String> {
         let at_source = |port| HostPort { host: self.from.to_string(), port }.to_string();
         match HostPort::parse(&self.name) {
             Ok(name) => {
@@ -57,7 +57,7 @@ impl InboundPeer {
 
 /// The connections whose handshake has not ended yet.
 #[derive(Default)]
-pub struct InboundPeers {
+pub(crate) struct InboundPeers {
     /// At most [`PENDING_HELLOS_MAX`], the oldest first.
     handshakes: Vec<Handshake>,
 }
@@ -71,7 +71,7 @@ struct Handshake {
 }
 
 impl InboundPeers {
-    pub fn on_accepted(
+    pub(crate) fn on_accepted(
         &mut self,
         ring: &mut Ring,
         socket: socket2::Socket,
@@ -96,7 +96,7 @@ impl InboundPeers {
     }
 
     /// Reads the hello and the response to its challenge, and returns the peer after both.
-    pub fn on_received(
+    pub(crate) fn on_received(
         &mut self,
         ring: &mut Ring,
         connection: Connection,
@@ -135,13 +135,13 @@ impl InboundPeers {
         peer
     }
 
-    pub fn on_closed(&mut self, connection: Connection) {
+    pub(crate) fn on_closed(&mut self, connection: Connection) {
         self.handshakes.retain(|handshake| handshake.connection != connection);
     }
 
     /// Closes the connections whose hello has timed out. Once this node is a member, it closes all
     /// of them, because its links accept peers from then on.
-    pub fn tick(&mut self, ring: &mut Ring, now_ms: Millis, is_member: bool) {
+    pub(crate) fn tick(&mut self, ring: &mut Ring, now_ms: Millis, is_member: bool) {
         let is_expired = |handshake: &mut Handshake| {
             is_member || now_ms.saturating_sub(handshake.since_ms) > HANDSHAKE_MS_MAX
         };

@@ -21,18 +21,18 @@ use crate::sys;
 
 /// How long to keep trying while no cluster admits this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum JoinPlan {
+pub(crate) enum JoinPlan {
     /// RAFT.CLUSTER JOIN: retries only transient refusals, then reports the outcome to the client.
     Once,
     /// `--join`: retries until admitted, for at most `rounds_max` rounds; 0 means no limit.
     UntilAdmitted { rounds_max: u64 },
 }
 
-pub struct JoinRequest {
-    pub addresses: Vec<String>,
-    pub plan: JoinPlan,
-    pub credentials: Credentials,
-    pub candidate: Candidate,
+pub(crate) struct JoinRequest {
+    pub(crate) addresses: Vec<String>,
+    pub(crate) plan: JoinPlan,
+    pub(crate) credentials: Credentials,
+    pub(crate) candidate: Candidate,
 }
 
 /// Timeout for connecting, and for each request.
@@ -53,7 +53,7 @@ const TRANSIENT_ROUNDS_MAX: u64 = 25;
 const NAME_IN_USE_PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// Starts the thread that joins. It ends by sending [`ToRaft::Joined`].
-pub fn start(request: JoinRequest, shared: Arc<Shared>, raft: Mailbox<ToRaft>) {
+pub(crate) fn start(request: JoinRequest, shared: Arc<Shared>, raft: Mailbox<ToRaft>) {
     let started = sys::spawn("join", {
         let raft = raft.clone();
         move || {
@@ -68,7 +68,7 @@ pub fn start(request: JoinRequest, shared: Arc<Shared>, raft: Mailbox<ToRaft>) {
 }
 
 /// Asks each address once, following a redirect to the leader.
-pub fn ask_once(request: JoinRequest, shared: Arc<Shared>) -> Result<Admission, JoinError> {
+pub(crate) fn ask_once(request: JoinRequest, shared: Arc<Shared>) -> Result<Admission, JoinError> {
     let attempt = Attempt::new(request, shared);
     let mut error = JoinError::Unreachable;
     for address in &attempt.request.addresses {

@@ -17,20 +17,20 @@ static IN_FLIGHT: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
 /// Learns where the members are from the given `nodes` or from the `seeds`. Does nothing if there
 /// is no host name to resolve and no seed.
-pub fn locate(nodes: &[String], seeds: &[String], credentials: &Credentials) {
+pub(crate) fn locate(nodes: &[String], seeds: &[String], credentials: &Credentials) {
     if !seeds.is_empty() || nodes.iter().any(|address| host_name(address).is_some()) {
         learn_from(&[nodes, seeds].concat(), credentials);
     }
 }
 
 /// Whether `address` has a host name that only DNS can resolve.
-pub fn is_unlocated(address: &str) -> bool {
+pub(crate) fn is_unlocated(address: &str) -> bool {
     host_name(address).is_some() && learned(address).is_none()
 }
 
 /// Asks all addresses in parallel, because a stale one takes a timeout to fail. Returns as soon as
 /// a member has answered.
-pub fn learn_from(addresses: &[String], credentials: &Credentials) {
+pub(crate) fn learn_from(addresses: &[String], credentials: &Credentials) {
     let (sender, answers) = flume::unbounded();
     for address in addresses {
         let mut asked = in_flight();

@@ -31,15 +31,15 @@
 //! [`inbound_peers`] reads the handshakes on the cluster port until the node is a member, and
 //! [`discovery`] has the format of RAFT.CLUSTER STATE.
 
-pub mod conflicts;
+pub(crate) mod conflicts;
 pub(crate) mod denial;
-pub mod discovery;
+pub(crate) mod discovery;
 mod first_time;
-pub mod inbound_peers;
-pub mod join;
+pub(crate) mod inbound_peers;
+pub(crate) mod join;
 mod locate;
 mod machine;
 mod restore;
-pub mod search;
+pub(crate) mod search;
 
-pub use self::machine::{Bootstrap, Decision, Event, Startup};
+pub(crate) use self::machine::{Bootstrap, Decision, Event, Startup};

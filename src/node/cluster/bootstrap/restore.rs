@@ -28,13 +28,13 @@ const EXPORT_STAMP: u64 = 2;
 /// find that they have the best files, and a folder that is being filled would be loaded too early.
 #[derive(Clone, Default)]
 pub(super) struct Offer {
-    pub file: LoadFile,
-    pub inventory: Option<Arc<Inventory>>,
+    pub(crate) file: LoadFile,
+    pub(crate) inventory: Option<Arc<Inventory>>,
 }
 
 impl Offer {
     /// `file` is what the node found at startup.
-    pub fn read(path: &str, file: LoadFile, shared: &Shared) -> Self {
+    pub(crate) fn read(path: &str, file: LoadFile, shared: &Shared) -> Self {
         let mut inventory = inventory(path, &Choice::Newest, shared).summary();
         if file == LoadFile::Missing && inventory.source != Source::Missing {
             (inventory.source, inventory.files) = (Source::Missing, Vec::new());

@@ -60,7 +60,7 @@ const UNTRUSTED: &str = "it has not proved that it knows this node's password, b
 
 /// What the node's options say about its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Goal {
+pub(crate) enum Goal {
     /// The node has a list. `others` are the client addresses of the other nodes on it.
     Listed {
         others: Vec<String>,
@@ -84,20 +84,20 @@ impl Goal {
 
 /// Messages to a running search.
 #[derive(Debug)]
-pub enum News {
+pub(crate) enum News {
     /// A peer connected to the cluster port.
     Called(InboundPeer),
     /// An operator wants this node to bootstrap a cluster, whatever its goal.
     Found,
 }
 
-pub struct Search {
-    pub goal: Goal,
-    pub credentials: Credentials,
-    pub candidate: Candidate,
-    pub shared: Arc<Shared>,
+pub(crate) struct Search {
+    pub(crate) goal: Goal,
+    pub(crate) credentials: Credentials,
+    pub(crate) candidate: Candidate,
+    pub(crate) shared: Arc<Shared>,
     /// How long to listen for inbound peers before this node may bootstrap a cluster alone.
-    pub patience: Duration,
+    pub(crate) patience: Duration,
 }
 
 /// The state of the search's thread.

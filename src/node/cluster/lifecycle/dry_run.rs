@@ -25,7 +25,7 @@ const ROTATION: &str = ". To rotate the cluster secret, set it on all nodes to '
     'NEW OLD', then to 'NEW'";
 
 #[derive(Debug, thiserror::Error)]
-pub enum DryRunError {
+pub(crate) enum DryRunError {
     #[error(transparent)]
     Preflight(#[from] PreflightError),
     #[error(
@@ -78,7 +78,7 @@ enum Answer {
 ///
 /// One member that accepts the credentials is enough, since a node that rejects them may be the
 /// misconfigured one that this configuration is about to fix.
-pub fn run(mut config: NodeConfig) -> Result<String, DryRunError> {
+pub(crate) fn run(mut config: NodeConfig) -> Result<String, DryRunError> {
     let room = preflight::rehearse(&mut config)?.room_for_data();
     let credentials = Credentials::of(&config.settings.tunables());
     let candidate = Candidate::new(&config.settings, &config.users);

@@ -4,7 +4,7 @@ use crate::net::ring::RingError;
 
 /// Why a node cannot run.
 #[derive(Debug, thiserror::Error)]
-pub enum NodeError {
+pub(crate) enum NodeError {
     #[error("cannot start a thread: {0}")]
     Thread(#[source] std::io::Error),
     #[error(transparent)]

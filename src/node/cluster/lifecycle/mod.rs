@@ -1,15 +1,15 @@
 //! The life of a node's process: startup checks, readiness, TLS reload and shutdown.
 
-pub mod dry_run;
-pub mod error;
+pub(crate) mod dry_run;
+pub(crate) mod error;
 pub(crate) mod final_backup;
 pub(crate) mod load_watch;
 mod moving;
-pub mod peer_list;
-pub mod ports;
-pub mod preflight;
-pub mod readiness;
-pub mod restart;
-pub mod shutdown;
-pub mod systemd;
-pub mod tls_reload;
+pub(crate) mod peer_list;
+pub(crate) mod ports;
+pub(crate) mod preflight;
+pub(crate) mod readiness;
+pub(crate) mod restart;
+pub(crate) mod shutdown;
+pub(crate) mod systemd;
+pub(crate) mod tls_reload;

@@ -11,7 +11,7 @@ use std::time::SystemTime;
 use crate::config::{NodeConfig, Start, options};
 use crate::node::shared::Shared;
 
-pub struct PeerListWatch {
+pub(crate) struct PeerListWatch {
     shared: Arc<Shared>,
     /// The files that may hold the list. Empty if nothing depends on them.
     files: Vec<PathBuf>,
@@ -19,7 +19,7 @@ pub struct PeerListWatch {
 }
 
 impl PeerListWatch {
-    pub fn new(config: &NodeConfig, shared: Arc<Shared>) -> Self {
+    pub(crate) fn new(config: &NodeConfig, shared: Arc<Shared>) -> Self {
         let list = config.settings.get("cluster-config-file").filter(|path| !path.is_empty());
         let files = config.config_file.iter().cloned().chain(list.map(PathBuf::from));
         let is_watched =
@@ -31,7 +31,7 @@ impl PeerListWatch {
     }
 
     /// Reads the configuration again if a file has changed, or if `is_asked`.
-    pub fn refresh(&mut self, is_asked: bool) {
+    pub(crate) fn refresh(&mut self, is_asked: bool) {
         let Some(modified) = self.modified().filter(|times| !times.is_empty()) else { return };
         if self.modified.replace(modified) == self.modified && !is_asked {
             return;

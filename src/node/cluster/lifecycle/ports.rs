@@ -19,7 +19,7 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(65);
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Calls `listen` again while the port is in use and may still become free.
-pub fn listen_with_retry<T>(
+pub(crate) fn listen_with_retry<T>(
     mut listen: impl FnMut() -> Result<T, PreflightError>,
 ) -> Result<T, PreflightError> {
     let mut result = listen();

@@ -44,31 +44,31 @@ const SUPERVISOR_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A node that has passed all startup checks.
 #[derive(Debug)]
-pub struct Prepared {
-    pub config: NodeConfig,
-    pub layout: Layout,
-    pub listeners: Listeners,
+pub(crate) struct Prepared {
+    pub(crate) config: NodeConfig,
+    pub(crate) layout: Layout,
+    pub(crate) listeners: Listeners,
     /// Empty without an HTTP port.
-    pub http: Vec<Socket>,
+    pub(crate) http: Vec<Socket>,
     /// Whether the cores use io_uring or epoll.
-    pub interface: Interface,
+    pub(crate) interface: Interface,
     /// Names of the machine's settings that are not as recommended.
-    pub findings: Vec<&'static str>,
+    pub(crate) findings: Vec<&'static str>,
     /// Another process has recently used this node's ports, so this one may be its replacement.
-    pub may_succeed: bool,
+    pub(crate) may_succeed: bool,
 }
 
 /// Listening sockets, blocking and close-on-exec; one for each address of `bind`.
 #[derive(Debug, Default)]
-pub struct Listeners {
-    pub clients: Vec<Socket>,
+pub(crate) struct Listeners {
+    pub(crate) clients: Vec<Socket>,
     /// Empty without a Sentinel port.
-    pub sentinels: Vec<Socket>,
-    pub peers: Vec<Socket>,
+    pub(crate) sentinels: Vec<Socket>,
+    pub(crate) peers: Vec<Socket>,
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum PreflightError {
+pub(crate) enum PreflightError {
     #[error("the process {0} that started this node is gone")]
     Orphan(u32),
     #[error("cannot {call}: {source}")]
@@ -112,7 +112,7 @@ pub enum PreflightError {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PortRole {
+pub(crate) enum PortRole {
     Client,
     Tls,
     Sentinel,
@@ -121,7 +121,7 @@ pub enum PortRole {
 }
 
 impl PortRole {
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             PortRole::Client => "port",
             PortRole::Tls => "TLS port",
@@ -145,7 +145,7 @@ impl PortRole {
 /// Checks the machine, raises limits, opens the ports and starts the log.
 ///
 /// Precondition: this is the only thread.
-pub fn prepare(mut config: NodeConfig) -> Result<Prepared, PreflightError> {
+pub(crate) fn prepare(mut config: NodeConfig) -> Result<Prepared, PreflightError> {
     // This is slow once the log's thread runs.
     let membarrier = sys::register_membarrier();
     config.check_access()?;
@@ -246,13 +246,13 @@ fn plan_layout(config: &NodeConfig) -> Result<Layout, PreflightError> {
 }
 
 /// Explains why epoll is used although io_uring was preferred; `None` if that is not the case.
-pub fn epoll_instead(io: Io) -> Option<String> {
+pub(crate) fn epoll_instead(io: Io) -> Option<String> {
     let reason = ring::probe().err().filter(|_| io == Io::Auto)?;
     Some(through_epoll(&reason))
 }
 
 /// The log line for falling back to epoll.
-pub fn through_epoll(reason: &dyn Display) -> String {
+pub(crate) fn through_epoll(reason: &dyn Display) -> String {
     format!("{reason}. Falling back to epoll, which takes more CPU time per request")
 }
 
@@ -362,7 +362,7 @@ fn allow_files(config: &mut NodeConfig) -> Result<(), PreflightError> {
 
 /// Raises the open file limit for `wanted` clients, as far as permitted; returns how many clients
 /// fit. Called at startup and when `maxclients` changes.
-pub fn allow_clients(wanted: u64) -> Result<u64, PreflightError> {
+pub(crate) fn allow_clients(wanted: u64) -> Result<u64, PreflightError> {
     let resource = Resource::Nofile;
     let needed = wanted.saturating_add(FILES_RESERVED);
     // If the limit cannot be read, assume that it suffices. Clients beyond it wait to be accepted.

@@ -28,7 +28,7 @@ use crate::node::shared::stats::report::RaftReport;
 use crate::node::shared::status::state::NodeState;
 
 /// The queue number of the reads that [`Readiness`] submits. No net role has this number.
-pub const READY_STREAM: Stream = Stream::MAX;
+pub(crate) const READY_STREAM: Stream = Stream::MAX;
 
 /// The other voters report their progress within this time. A shorter wait cannot insist on that.
 const REPORT_MS_MAX: Millis = 400;
@@ -37,7 +37,7 @@ const VOTER_BEHIND: &str = "a voter is too far behind to replace another";
 
 /// Why a node is not ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-pub enum Obstacle {
+pub(crate) enum Obstacle {
     #[error("the node belongs to no cluster")]
     NoCluster,
     #[error("the node is not a voter")]
@@ -59,13 +59,13 @@ pub enum Obstacle {
 
 impl Obstacle {
     /// A node keeps serving whatever the health model finds, so this applies only to a restart.
-    pub fn of_health(goal: Ready, restart_blocker: Option<&'static str>) -> Option<Self> {
+    pub(crate) fn of_health(goal: Ready, restart_blocker: Option<&'static str>) -> Option<Self> {
         restart_blocker.filter(|_| goal == Ready::Roll).map(Self::Unhealthy)
     }
 }
 
 /// Why a member is not ready, as far as it can tell without asking the leader.
-pub fn obstacle(goal: Ready, status: &Status, links: &[PeerReport]) -> Option<Obstacle> {
+pub(crate) fn obstacle(goal: Ready, status: &Status, links: &[PeerReport]) -> Option<Obstacle> {
     let configuration = &status.configuration;
     let is_observer = configuration.member(status.id).is_some_and(|member| member.observer);
     if !configuration.is_voter(status.id) && !is_observer {
@@ -85,7 +85,7 @@ pub fn obstacle(goal: Ready, status: &Status, links: &[PeerReport]) -> Option<Ob
 }
 
 /// Like [`obstacle`], but as text and for a node in any state.
-pub fn obstacle_of_node(goal: Ready, state: NodeState, raft: &RaftReport) -> Option<String> {
+pub(crate) fn obstacle_of_node(goal: Ready, state: NodeState, raft: &RaftReport) -> Option<String> {
     match (&raft.status, state) {
         (None, _) => Some(Obstacle::NoCluster.to_string()),
         (Some(_), NodeState::Up) if raft.is_stale => Some(Obstacle::Behind.to_string()),
@@ -187,14 +187,14 @@ fn are_linked(own: MemberId, links: &[PeerReport], a: MemberId, b: MemberId) -> 
 }
 
 /// A voter to which this member has no link.
-pub fn disconnected_voter(status: &Status, links: &[PeerReport]) -> Option<MemberId> {
+pub(crate) fn disconnected_voter(status: &Status, links: &[PeerReport]) -> Option<MemberId> {
     let mut voters = status.configuration.voters.iter().copied();
     voters.find(|id| *id != status.id && !is_linked(*id, links))
 }
 
 /// The clients that wait for the node to be ready.
 #[derive(Default)]
-pub struct Readiness {
+pub(crate) struct Readiness {
     /// At most [`READY_WAITERS_MAX`].
     waiters: Vec<Waiter>,
     last_ticket: Ticket,
@@ -216,11 +216,11 @@ struct Waiter {
 }
 
 impl Readiness {
-    pub fn is_awaited(&self) -> bool {
+    pub(crate) fn is_awaited(&self) -> bool {
         !self.waiters.is_empty()
     }
 
-    pub fn await_ready(
+    pub(crate) fn await_ready(
         &mut self,
         admin: Admin,
         goal: Ready,
@@ -242,7 +242,7 @@ impl Readiness {
     }
 
     /// Answers the clients whose wait is over; returns the reads to submit.
-    pub fn advance(
+    pub(crate) fn advance(
         &mut self,
         obstacle: impl Fn(Ready) -> Option<Obstacle>,
         applied_index: Index,
@@ -281,7 +281,7 @@ impl Readiness {
     }
 
     /// Removes the results of this component's reads from the output of consensus.
-    pub fn take_reads(&mut self, reads: &mut Vec<ReadReady>, given_up: &mut Vec<GivenUp>) {
+    pub(crate) fn take_reads(&mut self, reads: &mut Vec<ReadReady>, given_up: &mut Vec<GivenUp>) {
         if self.pending == 0 {
             return;
         }
@@ -309,7 +309,7 @@ impl Readiness {
     }
 
     /// Fails all waits, because a node that is shutting down will not become ready.
-    pub fn stop(&mut self, answers: &Answers) {
+    pub(crate) fn stop(&mut self, answers: &Answers) {
         for waiter in self.waiters.drain(..) {
             answers.error(waiter.admin, "ERR the node is shutting down");
         }

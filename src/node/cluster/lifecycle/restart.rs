@@ -10,7 +10,7 @@ const RESTARTED: &str = "MAYFLY_BEGINS_ANEW";
 
 /// Whether this process replaces a member of a cluster. If so, it must not bootstrap a cluster
 /// alone, even if its options say so.
-pub fn is_restarted() -> bool {
+pub(crate) fn is_restarted() -> bool {
     std::env::var_os(RESTARTED).is_some()
 }
 
@@ -35,7 +35,7 @@ pub(crate) fn start(configured: &Start) -> Start {
 /// Executes the same binary with the same options. Returns only on failure.
 ///
 /// Precondition: this is the main thread. A core's thread would pass on its CPU affinity.
-pub fn restart() -> std::io::Error {
+pub(crate) fn restart() -> std::io::Error {
     restart_and_join(&[])
 }
 

@@ -39,12 +39,12 @@ fn manager(settings: &SharedSettings) -> Option<OsString> {
 }
 
 /// The value of `process_supervised` in INFO.
-pub fn name(settings: &SharedSettings) -> &'static str {
+pub(crate) fn name(settings: &SharedSettings) -> &'static str {
     if manager(settings).is_some() { "systemd" } else { "no" }
 }
 
 /// Starts the thread that waits until the node is ready, if there is a manager.
-pub fn begin(shared: &Arc<Shared>, settings: &SharedSettings) -> io::Result<()> {
+pub(crate) fn begin(shared: &Arc<Shared>, settings: &SharedSettings) -> io::Result<()> {
     let Some(socket) = manager(settings) else {
         match settings.get("supervised").as_str() {
             "systemd" => log::warn!("systemd supervision requested, but NOTIFY_SOCKET not found"),

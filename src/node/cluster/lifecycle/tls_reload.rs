@@ -20,7 +20,7 @@ const STEP: Duration = Duration::from_secs(1);
 const REMINDER_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Starts the thread, which ends with the process. It also watches the peer list.
-pub fn begin(settings: Arc<SharedSettings>, mut peer_list: PeerListWatch) -> io::Result<()> {
+pub(crate) fn begin(settings: Arc<SharedSettings>, mut peer_list: PeerListWatch) -> io::Result<()> {
     let (mut hang_ups, writer) = UnixStream::pair()?;
     hang_ups.set_read_timeout(Some(STEP))?;
     signal_hook::low_level::pipe::register(SIGHUP, writer)?;

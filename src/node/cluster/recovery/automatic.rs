@@ -23,15 +23,15 @@ pub(super) struct AutomaticRecovery {
 }
 
 impl AutomaticRecovery {
-    pub fn obstacle(&self) -> Option<&str> {
+    pub(crate) fn obstacle(&self) -> Option<&str> {
         self.obstacle.as_deref()
     }
 
-    pub fn clear_obstacle(&mut self) {
+    pub(crate) fn clear_obstacle(&mut self) {
         self.obstacle = None;
     }
 
-    pub fn probe_if_due(
+    pub(crate) fn probe_if_due(
         &mut self,
         raft: &Raft,
         cluster: ClusterId,
@@ -49,7 +49,7 @@ impl AutomaticRecovery {
     }
 
     /// Returns the last entry of the log if this node may now recover from it.
-    pub fn on_probe(
+    pub(crate) fn on_probe(
         &mut self,
         raft: &Raft,
         shared: &Shared,
@@ -91,7 +91,7 @@ impl AutomaticRecovery {
 
 /// RAFT.CLUSTER MAKE-WAY: agrees that the survivor `id`, whose log ends at `last`, recovers without
 /// this node. Returns the error reply if this node objects.
-pub fn give_way(raft: &mut Raft, id: MemberId, last: LogId) -> Result<(), String> {
+pub(crate) fn give_way(raft: &mut Raft, id: MemberId, last: LogId) -> Result<(), String> {
     raft.make_way_for(id, last).map_err(|objection| format!("ERR {objection}"))?;
     log::warn!("letting member {id} recover the cluster from log entry {last}");
     Ok(())

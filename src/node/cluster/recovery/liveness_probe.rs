@@ -19,17 +19,17 @@ use crate::raft::{LogId, Witness};
 /// Timeout for connecting to another node, and for each request.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-pub struct LivenessProbe {
-    pub cluster: ClusterId,
-    pub own: MemberId,
+pub(crate) struct LivenessProbe {
+    pub(crate) cluster: ClusterId,
+    pub(crate) own: MemberId,
     /// All other voters.
-    pub voters: Vec<Member>,
-    pub credentials: Credentials,
+    pub(crate) voters: Vec<Member>,
+    pub(crate) credentials: Credentials,
 }
 
 impl LivenessProbe {
     /// Starts the task. Its last message is [`ProbeNews::Clear`] or [`ProbeNews::Inconclusive`].
-    pub fn start(self, raft: Mailbox<ToRaft>) {
+    pub(crate) fn start(self, raft: Mailbox<ToRaft>) {
         let own_raft = raft.clone();
         let body = async move || {
             let end = self.run(&raft).await.map_or(ProbeNews::Inconclusive, ProbeNews::Clear);

@@ -14,14 +14,14 @@
 //! the raft role must do with the links, the apply role and waiting clients.
 
 mod automatic;
-pub mod liveness_probe;
+pub(crate) mod liveness_probe;
 mod quorum;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use self::automatic::AutomaticRecovery;
-pub use self::automatic::give_way;
+pub(crate) use self::automatic::give_way;
 use self::quorum::QuorumWatch;
 use crate::config::Tunables;
 use crate::engine::command::batch::{ArchivedBatch, Batch};
@@ -38,7 +38,7 @@ use crate::numbers::{ClusterId, Index, Millis, Seq};
 use crate::raft::types::{Applicant, Entry, EntryBody, Payload};
 use crate::raft::{LogId, Raft};
 
-pub struct Recovery {
+pub(crate) struct Recovery {
     shared: Arc<Shared>,
     quorum: QuorumWatch,
     automatic: AutomaticRecovery,
@@ -50,18 +50,18 @@ pub struct Recovery {
 
 /// A request to recover.
 #[derive(Clone, Copy)]
-pub struct Attempt {
+pub(crate) struct Attempt {
     /// The operator who asked, or `None` for an automatic recovery.
-    pub admin: Option<Admin>,
+    pub(crate) admin: Option<Admin>,
     /// The cluster that has lost its quorum.
-    pub cluster: ClusterId,
+    pub(crate) cluster: ClusterId,
     /// The entry with which this node's log must still end.
-    pub last: LogId,
+    pub(crate) last: LogId,
 }
 
 /// What the raft role must do next.
 #[must_use]
-pub enum Outcome {
+pub(crate) enum Outcome {
     Nothing,
     /// Have the apply role try these entries, and pass the result to [`Recovery::on_dry_run`].
     DryRun(Vec<Entry>),
@@ -77,18 +77,18 @@ pub enum Outcome {
 }
 
 impl Recovery {
-    pub fn new(shared: Arc<Shared>) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
         let (quorum, automatic) = (QuorumWatch::default(), AutomaticRecovery::default());
         Self { shared, quorum, automatic, in_flight: None, crashes_at: None }
     }
 
     /// Records a process that asks for admission.
-    pub fn on_applicant(&mut self, raft: &Raft, applicant: &Applicant) {
+    pub(crate) fn on_applicant(&mut self, raft: &Raft, applicant: &Applicant) {
         self.quorum.on_applicant(raft, applicant);
     }
 
     /// Reports the loss or return of the quorum, and starts a liveness probe if one is due.
-    pub fn tick(
+    pub(crate) fn tick(
         &mut self,
         raft: &Raft,
         cluster: ClusterId,
@@ -105,16 +105,16 @@ impl Recovery {
     }
 
     /// The details for INFO while the quorum is lost.
-    pub fn report(&self, raft: &Raft) -> Option<LostQuorum> {
+    pub(crate) fn report(&self, raft: &Raft) -> Option<LostQuorum> {
         (self.shared.state() == NodeState::QuorumLost).then(|| self.quorum.report(raft))
     }
 
     /// Why this node does not recover automatically, for INFO.
-    pub fn obstacle(&self) -> Option<&str> {
+    pub(crate) fn obstacle(&self) -> Option<&str> {
         self.automatic.obstacle()
     }
 
-    pub fn on_probe(
+    pub(crate) fn on_probe(
         &mut self,
         raft: &mut Raft,
         cluster: ClusterId,
@@ -129,7 +129,7 @@ impl Recovery {
 
     /// Starts a recovery. The entries that this node has not applied may be what crashed the other
     /// voters, so they get a dry run first.
-    pub fn start(&mut self, raft: &mut Raft, attempt: Attempt) -> Outcome {
+    pub(crate) fn start(&mut self, raft: &mut Raft, attempt: Attempt) -> Outcome {
         let Attempt { admin, last, .. } = attempt;
         if !raft.has_state() {
             let reason = "this node has discarded its data to load a snapshot; recover another \
@@ -155,7 +155,7 @@ impl Recovery {
         Outcome::DryRun(entries)
     }
 
-    pub fn on_dry_run(&mut self, raft: &mut Raft, result: DryRun) -> Outcome {
+    pub(crate) fn on_dry_run(&mut self, raft: &mut Raft, result: DryRun) -> Outcome {
         let Some(attempt) = self.in_flight.take() else { return Outcome::Nothing };
         match result {
             DryRun::Survived => self.finish(raft, attempt, None),

@@ -18,17 +18,17 @@ pub(super) struct QuorumWatch {
 }
 
 impl QuorumWatch {
-    pub fn on_applicant(&mut self, raft: &Raft, applicant: &Applicant) {
+    pub(crate) fn on_applicant(&mut self, raft: &Raft, applicant: &Applicant) {
         if raft.leader_id().is_none() {
             self.record(&applicant.slot, applicant.boot);
         }
     }
 
-    pub fn forget_applicants(&mut self) {
+    pub(crate) fn forget_applicants(&mut self) {
         self.applicants.clear();
     }
 
-    pub fn tick(&mut self, raft: &Raft, shared: &Shared) {
+    pub(crate) fn tick(&mut self, raft: &Raft, shared: &Shared) {
         if raft.leader_id().is_some() {
             self.forget_applicants();
         }
@@ -53,7 +53,7 @@ impl QuorumWatch {
     }
 
     /// The voters and the applicants, by node name.
-    pub fn report(&self, raft: &Raft) -> LostQuorum {
+    pub(crate) fn report(&self, raft: &Raft) -> LostQuorum {
         let configuration = raft.configuration();
         let voters = configuration.members.iter().filter(|it| configuration.is_voter(it.id));
         let known = voters.map(|voter| LostSlot {

@@ -12,15 +12,15 @@ use crate::raft::types::Payload;
 use crate::snapshot::{SnapshotError, read_consensus};
 
 #[derive(Default)]
-pub struct IncomingSnapshot {
+pub(crate) struct IncomingSnapshot {
     receiving: Option<Receiving>,
     /// The number of the newest transfer, by which the apply role tells transfers apart.
     number: u64,
     /// The sender of the newest transfer; cleared when a snapshot has arrived completely.
     begun_by: Option<MemberId>,
-    pub received: u64,
+    pub(crate) received: u64,
     /// Last index and size of the newest snapshot that was read to its end.
-    pub newest: Option<(Index, u64)>,
+    pub(crate) newest: Option<(Index, u64)>,
 }
 
 struct Receiving {
@@ -34,7 +34,7 @@ struct Receiving {
 
 /// What to do with a chunk that has arrived.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Arrived {
+pub(crate) enum Arrived {
     /// It starts a snapshot. `is_again` is set if its sender has aborted the previous one.
     First { transfer: u64, is_again: bool },
     /// Forward it to the apply role.
@@ -44,7 +44,7 @@ pub enum Arrived {
 }
 
 impl IncomingSnapshot {
-    pub fn is_busy(&self) -> bool {
+    pub(crate) fn is_busy(&self) -> bool {
         self.receiving.is_some()
     }
 
@@ -54,7 +54,7 @@ impl IncomingSnapshot {
     }
 
     /// Registers a chunk.
-    pub fn arrived(
+    pub(crate) fn arrived(
         &mut self,
         from: MemberId,
         last_index: Index,
@@ -87,14 +87,14 @@ impl IncomingSnapshot {
 
     /// Records that the apply role has read one more chunk; returns the acknowledgement for the
     /// sender.
-    pub fn read(&mut self, transfer: u64, to_from: MemberId) -> Option<SnapshotMessage> {
+    pub(crate) fn read(&mut self, transfer: u64, to_from: MemberId) -> Option<SnapshotMessage> {
         let receiving = self.receiving.as_mut().filter(|_| transfer == self.number)?;
         receiving.read += 1;
         self.acknowledgement(to_from)
     }
 
     /// The acknowledgement of all chunks read so far. `me` is this node.
-    pub fn acknowledgement(&self, me: MemberId) -> Option<SnapshotMessage> {
+    pub(crate) fn acknowledgement(&self, me: MemberId) -> Option<SnapshotMessage> {
         let receiving = self.receiving.as_ref()?;
         Some(SnapshotMessage {
             from: me,
@@ -110,7 +110,7 @@ impl IncomingSnapshot {
     }
 
     /// Ends the transfer; returns its sender and the state for consensus.
-    pub fn take(&mut self, transfer: u64) -> Option<(MemberId, SnapshotState)> {
+    pub(crate) fn take(&mut self, transfer: u64) -> Option<(MemberId, SnapshotState)> {
         if transfer != self.number {
             return None;
         }
@@ -122,18 +122,18 @@ impl IncomingSnapshot {
 
     /// Ends a transfer that has become unnecessary, because this node's commit index has reached
     /// the snapshot's last index. Returns the sender and that index.
-    pub fn take_overtaken(&mut self, commit_index: Index) -> Option<(MemberId, Index)> {
+    pub(crate) fn take_overtaken(&mut self, commit_index: Index) -> Option<(MemberId, Index)> {
         let overtaken = self.receiving.take_if(|it| it.state.last_index <= commit_index)?;
         Some((overtaken.from, overtaken.state.last_index))
     }
 
     /// Drops the transfer.
-    pub fn abandon(&mut self) {
+    pub(crate) fn abandon(&mut self) {
         self.receiving = None;
     }
 
     /// Handles a broken link to `peer`; returns whether a transfer has ended with it.
-    pub fn forget(&mut self, peer: MemberId) -> bool {
+    pub(crate) fn forget(&mut self, peer: MemberId) -> bool {
         let is_from = self.receiving.as_ref().is_some_and(|receiving| receiving.from == peer);
         if is_from {
             self.receiving = None;

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::engine::state::pubsub::Topic;
+use crate::node::commands::client_filter::class_of;
 use crate::node::shared::mail::survey::ClientClass;
 use crate::node::shared::session::subscriptions::SubscriptionChange;
 

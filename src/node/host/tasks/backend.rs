@@ -42,7 +42,7 @@ fn builder(placement: Placement) -> LocalExecutorBuilder {
 
 /// Pins the calling thread, and returns whether that has worked. The placement outlasts the
 /// executor, whose rings and helper thread are released at once.
-pub fn pin_with_glommio(cpu: usize) -> bool {
+pub(crate) fn pin_with_glommio(cpu: usize) -> bool {
     // glommio panics if sysfs does not list the CPU.
     CpuSet::online().is_ok_and(|online| online.iter().any(|it| it.cpu == cpu))
         && builder(Placement::Fixed(cpu)).make().is_ok()
@@ -73,7 +73,7 @@ pub(super) fn run(
 }
 
 /// Starts a task that runs to its end. Precondition: called by a task.
-pub fn spawn(queue: Queue, task: impl Future<Output = ()> + 'static) {
+pub(crate) fn spawn(queue: Queue, task: impl Future<Output = ()> + 'static) {
     // One type for all tasks, so that the runtimes' generic code is compiled once.
     let task: futures_lite::future::BoxedLocal<()> = Box::pin(task);
     match QUEUES.get() {
@@ -86,7 +86,7 @@ pub fn spawn(queue: Queue, task: impl Future<Output = ()> + 'static) {
 }
 
 /// Lets other tasks run first. glommio chooses a queue by its shares; tokio has only one.
-pub async fn yield_now() {
+pub(crate) async fn yield_now() {
     match QUEUES.get() {
         Some(_) => glommio::executor().yield_task_queue_now().await,
         None => tokio::task::yield_now().await,
@@ -94,13 +94,13 @@ pub async fn yield_now() {
 }
 
 #[derive(Clone, Copy)]
-pub enum Direction {
+pub(crate) enum Direction {
     Read,
     Write,
 }
 
 /// A non-blocking descriptor that a task can wait for.
-pub enum Pollable<T: AsRawFd> {
+pub(crate) enum Pollable<T: AsRawFd> {
     Glommio { read: PollState, write: PollState, fd: PollableFd<T> },
     Tokio(AsyncFd<T>),
 }
@@ -108,7 +108,7 @@ pub enum Pollable<T: AsRawFd> {
 impl<T: AsFd + AsRawFd> Pollable<T> {
     /// Precondition: called by a task.
     #[allow(deprecated, reason = "`AsFd` keeps the descriptor open, as `AsyncFd::new` needs")]
-    pub fn new(fd: T) -> io::Result<Self> {
+    pub(crate) fn new(fd: T) -> io::Result<Self> {
         let (read, write) = Default::default();
         Ok(match QUEUES.get() {
             Some(_) => Self::Glommio { read, write, fd: PollableFd::new(fd)? },
@@ -116,7 +116,7 @@ impl<T: AsFd + AsRawFd> Pollable<T> {
         })
     }
 
-    pub fn get(&self) -> &T {
+    pub(crate) fn get(&self) -> &T {
         match self {
             Self::Glommio { fd, .. } => fd.get_ref(),
             Self::Tokio(fd) => fd.get_ref(),
@@ -125,7 +125,7 @@ impl<T: AsFd + AsRawFd> Pollable<T> {
 
     /// Repeats `call` whenever the descriptor is ready, until it no longer would block. Even the
     /// first attempt goes through the runtime, so a busy socket cannot starve the other tasks.
-    pub async fn io<R>(
+    pub(crate) async fn io<R>(
         &mut self,
         direction: Direction,
         mut call: impl FnMut(&T) -> io::Result<R>,
@@ -134,7 +134,7 @@ impl<T: AsFd + AsRawFd> Pollable<T> {
     }
 
     /// The polling form of [`Self::io`].
-    pub fn poll_io<R>(
+    pub(crate) fn poll_io<R>(
         &mut self,
         context: &mut Context<'_>,
         direction: Direction,

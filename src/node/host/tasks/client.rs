@@ -24,7 +24,7 @@ type Result<T = ()> = std::result::Result<T, ClientError>;
 
 /// Lets tasks and threads share the code that contacts a node. The methods are those of [`Client`],
 /// whose futures block instead of waiting.
-pub trait Transport: Sized {
+pub(crate) trait Transport: Sized {
     /// The outer error says that the lookup could not start.
     async fn look_up(address: &str) -> io::Result<io::Result<Vec<SocketAddr>>>;
     async fn open(
@@ -94,7 +94,7 @@ impl Transport for Client {
 }
 
 /// It must not be used again after an error, or after one of its futures has been dropped early.
-pub struct AsyncClient {
+pub(crate) struct AsyncClient {
     socket: Pollable<TcpStream>,
     tls: Option<Session>,
     /// The timeout for each read and write.
@@ -106,10 +106,10 @@ pub struct AsyncClient {
 
 /// The connection of an [`AsyncClient`], for a ring to take over.
 pub(crate) struct Detached {
-    pub socket: Socket,
-    pub tls: Option<Session>,
+    pub(crate) socket: Socket,
+    pub(crate) tls: Option<Session>,
     /// What has been received after the last reply.
-    pub input: Vec<u8>,
+    pub(crate) input: Vec<u8>,
 }
 
 impl Transport for AsyncClient {

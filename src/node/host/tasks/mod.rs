@@ -9,7 +9,7 @@
 //! [`unblock`]. Nothing preempts it either, but socket I/O gives the other tasks a turn.
 
 mod backend;
-pub mod client;
+pub(crate) mod client;
 mod timer;
 
 use std::io;
@@ -19,8 +19,8 @@ use std::time::Duration;
 use futures_lite::future::or;
 use tokio::sync::{Notify, Semaphore, oneshot};
 
-pub use self::backend::{Direction, Pollable, pin_with_glommio, spawn, yield_now};
-pub use self::timer::{Sleep, sleep, sleep_until, timeout, timeout_at};
+pub(crate) use self::backend::{Direction, Pollable, pin_with_glommio, spawn, yield_now};
+pub(crate) use self::timer::{Sleep, sleep, sleep_until, timeout, timeout_at};
 use crate::net::ring::Interface;
 use crate::sys;
 
@@ -35,7 +35,7 @@ const START_RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Which task queue a task runs in.
 #[derive(Clone, Copy)]
-pub enum Queue {
+pub(crate) enum Queue {
     /// Gossip, published messages and HTTP requests. A delay here looks like a failure.
     Control,
     /// Copies of slots, and queries of all nodes.
@@ -49,12 +49,12 @@ static INTERFACE: OnceLock<Interface> = OnceLock::new();
 
 /// Selects glommio if `interface` allows it, unless a task has already started. Only shards need
 /// its task queues, and a thread that waits in it counts as iowait.
-pub fn use_task_queues(interface: Interface) {
+pub(crate) fn use_task_queues(interface: Interface) {
     INTERFACE.get_or_init(|| interface);
 }
 
 /// Starts a task from any thread, without waiting.
-pub fn submit(queue: Queue, task: impl AsyncFnOnce() + Send + 'static) -> io::Result<()> {
+pub(crate) fn submit(queue: Queue, task: impl AsyncFnOnce() + Send + 'static) -> io::Result<()> {
     EXECUTOR.submit(*INTERFACE.get_or_init(|| Interface::Epoll), queue, task)
 }
 
@@ -99,11 +99,11 @@ fn start(interface: Interface) -> io::Result<flume::Sender<Job>> {
 }
 
 /// A task that is cancelled when this handle is dropped.
-pub struct Task<T>(oneshot::Receiver<T>);
+pub(crate) struct Task<T>(oneshot::Receiver<T>);
 
 impl<T: 'static> Task<T> {
     /// Precondition: called by a task.
-    pub fn start(queue: Queue, work: impl Future<Output = T> + 'static) -> Self {
+    pub(crate) fn start(queue: Queue, work: impl Future<Output = T> + 'static) -> Self {
         let (work, (mut sender, receiver)) = (Box::pin(work), oneshot::channel());
         spawn(queue, async move {
             let cancelled = async {
@@ -117,17 +117,17 @@ impl<T: 'static> Task<T> {
         Self(receiver)
     }
 
-    pub fn is_finished(&self) -> bool {
+    pub(crate) fn is_finished(&self) -> bool {
         !self.0.is_empty()
     }
 
-    pub async fn join(self) -> T {
+    pub(crate) async fn join(self) -> T {
         self.0.await.expect("invariant: a panic ends the process")
     }
 }
 
 /// Waits for a condition, which is checked again after each [`Notify::notify_waiters`].
-pub async fn wait_until(changed: &Notify, is_met: impl Fn() -> bool) {
+pub(crate) async fn wait_until(changed: &Notify, is_met: impl Fn() -> bool) {
     loop {
         // This also catches a notification between the check and the wait.
         let notified = changed.notified();
@@ -139,7 +139,7 @@ pub async fn wait_until(changed: &Notify, is_met: impl Fn() -> bool) {
 }
 
 /// Runs a blocking call on a temporary thread.
-pub async fn unblock<T: Send + 'static>(
+pub(crate) async fn unblock<T: Send + 'static>(
     name: &str,
     call: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {

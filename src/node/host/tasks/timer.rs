@@ -81,7 +81,7 @@ impl Timers {
 }
 
 /// Completes at a deadline.
-pub struct Sleep(Key);
+pub(crate) struct Sleep(Key);
 
 impl Future for Sleep {
     type Output = ();
@@ -105,18 +105,18 @@ impl Drop for Sleep {
     }
 }
 
-pub fn sleep(duration: Duration) -> Sleep {
+pub(crate) fn sleep(duration: Duration) -> Sleep {
     sleep_until(Instant::now() + duration)
 }
 
-pub fn sleep_until(deadline: Instant) -> Sleep {
+pub(crate) fn sleep_until(deadline: Instant) -> Sleep {
     with_timers(|timers| {
         timers.created += 1;
         Sleep((deadline, timers.created))
     })
 }
 
-pub fn timeout<T>(
+pub(crate) fn timeout<T>(
     limit: Duration,
     work: impl Future<Output = T>,
 ) -> impl Future<Output = Option<T>> {
@@ -124,7 +124,7 @@ pub fn timeout<T>(
 }
 
 /// Drops `work` and returns `None` if it is still pending at the deadline.
-pub fn timeout_at<T>(
+pub(crate) fn timeout_at<T>(
     deadline: Instant,
     work: impl Future<Output = T>,
 ) -> impl Future<Output = Option<T>> {

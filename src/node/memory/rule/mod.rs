@@ -32,13 +32,13 @@ const MODEST_SHARE: usize = 224;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Usage {
     /// The division of what socket buffers and other processes leave of the limit.
-    pub pools: Pools,
+    pub(crate) pools: Pools,
     /// What the process uses, and what it is about to allocate.
-    pub used: usize,
-    pub threshold: usize,
+    pub(crate) used: usize,
+    pub(crate) threshold: usize,
     /// What the clients that have waited longest need. Others leave that free.
-    pub claimed: usize,
-    pub share_used: usize,
+    pub(crate) claimed: usize,
+    pub(crate) share_used: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -53,13 +53,13 @@ pub(crate) enum Demand {
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Ask {
-    pub bytes: usize,
+    pub(crate) bytes: usize,
     /// What the client already holds. Those that hold the most are the first to wait.
-    pub held: usize,
+    pub(crate) held: usize,
     /// What the node needs in addition, for a moment, such as the copy of a growing buffer.
-    pub working: usize,
-    pub pace: Pace,
-    pub turn: Turn,
+    pub(crate) working: usize,
+    pub(crate) pace: Pace,
+    pub(crate) turn: Turn,
 }
 
 /// What a client has shown so far.
@@ -87,15 +87,15 @@ pub(crate) enum Turn {
 /// What the clients are doing.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Holders {
-    pub has_slow: bool,
-    pub has_stalled: bool,
-    pub has_waiting: bool,
+    pub(crate) has_slow: bool,
+    pub(crate) has_stalled: bool,
+    pub(crate) has_waiting: bool,
     /// The committed output for which the node has paused too long.
-    pub overdue_bytes: usize,
+    pub(crate) overdue_bytes: usize,
     /// The part of [`Usage::used`] that is not allocated yet, and can wait a little.
-    pub deferrable_bytes: usize,
+    pub(crate) deferrable_bytes: usize,
     /// A write needs memory, and can wait no longer.
-    pub is_urgent: bool,
+    pub(crate) is_urgent: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -150,7 +150,7 @@ impl Usage {
     /// has been granted, so the threshold leaves the replication pool its whole size. If the data
     /// alone reaches the threshold, that rises so that clients still have their own pool.
     #[inline]
-    pub fn new(pools: Pools, used: usize, clients: usize, replication: usize) -> Self {
+    pub(crate) fn new(pools: Pools, used: usize, clients: usize, replication: usize) -> Self {
         let mut usage = Self { pools, used, threshold: 0, claimed: 0, share_used: 0 };
         let owed = (pools.size(Pool::Replication) as usize).saturating_sub(replication);
         let (others, pool) = (used.saturating_sub(clients), usage.pool());
@@ -161,18 +161,18 @@ impl Usage {
 
     /// The largest demand that is granted to any client that holds nothing.
     #[inline]
-    pub fn room(&self) -> usize {
+    pub(crate) fn room(&self) -> usize {
         self.threshold.saturating_sub(self.used + self.claimed)
     }
 
     #[inline]
-    pub fn ceiling(&self) -> usize {
+    pub(crate) fn ceiling(&self) -> usize {
         self.threshold.max((self.pools.shed_above() - 3 * self.pools.step()) as usize)
     }
 
     /// Clients that hold less than this in all are not worth waiting for.
     #[inline]
-    pub fn backlog_min(&self) -> usize {
+    pub(crate) fn backlog_min(&self) -> usize {
         self.pool() / 4
     }
 
@@ -185,7 +185,7 @@ impl Usage {
         self.pool() / 4 * 3
     }
 
-    pub fn modest_bytes(&self) -> usize {
+    pub(crate) fn modest_bytes(&self) -> usize {
         (self.pools.limit() as usize / MODEST_SHARE).min(self.share() / 6)
     }
 

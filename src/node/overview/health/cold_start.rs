@@ -27,7 +27,7 @@ impl<'a> Participants<'a> {
     }
 
     /// The sites are named by their addresses.
-    pub fn plan(&self, choice: &Choice) -> Plan<'_> {
+    pub(crate) fn plan(&self, choice: &Choice) -> Plan<'_> {
         let sites = self.0.iter().map(|(node, _, inventory)| Site { node, inventory });
         plan(&sites.collect::<Vec<_>>(), choice)
     }

@@ -136,18 +136,18 @@ impl Condition {
 }
 
 /// One occurrence of a condition.
-pub struct Warning {
-    pub condition: Condition,
-    pub severity: Health,
-    pub text: String,
-    pub advice: String,
+pub(crate) struct Warning {
+    pub(crate) condition: Condition,
+    pub(crate) severity: Health,
+    pub(crate) text: String,
+    pub(crate) advice: String,
     /// A shell command that the advice refers to.
-    pub command: Option<String>,
+    pub(crate) command: Option<String>,
 }
 
 impl Overview {
     /// Most severe first.
-    pub fn warnings(&self) -> Vec<Warning> {
+    pub(crate) fn warnings(&self) -> Vec<Warning> {
         let of_members = self.members.iter().flat_map(|it| member::warnings(it, self));
         let mut all: Vec<Warning> = cluster::warnings(self).chain(of_members).collect();
         all.extend(configuration::warnings(self));
@@ -157,7 +157,7 @@ impl Overview {
         all
     }
 
-    pub fn health(&self) -> Health {
+    pub(crate) fn health(&self) -> Health {
         self.warnings().first().map_or(Health::Ok, |warning| warning.severity)
     }
 

@@ -9,7 +9,7 @@ use crate::node::overview::{Member, Overview};
 
 impl Overview {
     /// `None` if the node's release cannot write a backup.
-    pub fn backup_command(&self) -> Option<String> {
+    pub(crate) fn backup_command(&self) -> Option<String> {
         self.view.get("health_address")?;
         let survivor = self.best_survivor();
         let viewer = self.view.number("raft_node_id");

@@ -15,20 +15,20 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    pub fn end(&self) -> u64 {
+    pub(crate) fn end(&self) -> u64 {
         self.end
     }
 
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.blocks.len() * BLOCK_BYTES
     }
 
     /// Whether the backlog holds everything from `offset` on.
-    pub fn reaches(&self, offset: u64) -> bool {
+    pub(crate) fn reaches(&self, offset: u64) -> bool {
         (self.start..=self.end).contains(&offset)
     }
 
-    pub fn append(&mut self, mut bytes: &[u8]) {
+    pub(crate) fn append(&mut self, mut bytes: &[u8]) {
         self.end += bytes.len() as u64;
         while !bytes.is_empty() {
             match self.blocks.back_mut().filter(|last| last.len() < BLOCK_BYTES) {
@@ -44,13 +44,13 @@ impl Backlog {
 
     /// Returns the bytes from `offset` to the end of their block. Precondition: the backlog holds
     /// that offset.
-    pub fn read(&self, offset: u64) -> &[u8] {
+    pub(crate) fn read(&self, offset: u64) -> &[u8] {
         let position = (offset - self.start) as usize;
         &self.blocks[position / BLOCK_BYTES][position % BLOCK_BYTES..]
     }
 
     /// Frees the blocks that lie entirely before `offset`, which must not exceed the end.
-    pub fn forget_before(&mut self, offset: u64) {
+    pub(crate) fn forget_before(&mut self, offset: u64) {
         while self.start + BLOCK_BYTES as u64 <= offset {
             self.blocks.pop_front();
             self.start += BLOCK_BYTES as u64;

@@ -28,26 +28,26 @@ const IMPORTS: &str = "a cluster feeds no replicas while it follows another serv
 const OTHER_CLUSTER: &str = "this replica holds the data of another cluster, possibly the last \
      copy; to overwrite it, send the replica REPLICAOF NO ONE and then REPLICAOF again";
 
-pub struct Feeds {
+pub(crate) struct Feeds {
     /// In the order of their requests.
     replicas: Vec<Replica>,
-    pub limit: OutputLimit,
+    pub(crate) limit: OutputLimit,
     /// The free memory of the node, which also bounds the output for replicas.
-    pub spare_bytes: usize,
+    pub(crate) spare_bytes: usize,
     /// The most output in flight to one replica.
     pub(crate) window_bytes: usize,
     /// The modules that the replicas have. Redis does not announce them, so the operator does.
     pub(crate) modules: Modules,
     pub(crate) flushed: Arc<FlushedData>,
     /// The monotonic clock.
-    pub now_ms: Millis,
+    pub(crate) now_ms: Millis,
     /// The last value of [`Keyspace::visibility_changes`].
     visibility_changes: u64,
     steps: Steps,
 }
 
 impl Feeds {
-    pub fn new(limit: OutputLimit) -> Self {
+    pub(crate) fn new(limit: OutputLimit) -> Self {
         Self {
             replicas: Vec::new(),
             limit,
@@ -62,7 +62,7 @@ impl Feeds {
     }
 
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.replicas.is_empty()
     }
 
@@ -72,12 +72,12 @@ impl Feeds {
     }
 
     /// Whether a replica's snapshot is using the snapshot iterator.
-    pub fn is_writing(&self) -> bool {
+    pub(crate) fn is_writing(&self) -> bool {
         self.position(Phase::Writing).is_some()
     }
 
     #[inline]
-    pub fn needs_snapshot(&self) -> bool {
+    pub(crate) fn needs_snapshot(&self) -> bool {
         self.replicas.iter().any(|replica| matches!(replica.phase, Phase::Queued | Phase::Writing))
     }
 
@@ -90,7 +90,7 @@ impl Feeds {
         self.replicas.iter().position(|replica| replica.phase == phase)
     }
 
-    pub fn on_message(
+    pub(crate) fn on_message(
         &mut self,
         engine: &mut Engine,
         (client, net): (ClientHandle, &Mailbox<ToNet>),
@@ -142,7 +142,7 @@ impl Feeds {
 
     /// Writes the next piece of a snapshot; returns whether there was any work. Precondition:
     /// nothing else is using the snapshot iterator.
-    pub fn write_piece(&mut self, engine: &mut Engine) -> bool {
+    pub(crate) fn write_piece(&mut self, engine: &mut Engine) -> bool {
         if let Some(writing) = self.position(Phase::Writing) {
             return self.replicas[writing].write_piece(&mut engine.keyspace);
         }
@@ -164,7 +164,7 @@ impl Feeds {
     }
 
     /// Sends the new effects, and drops the replicas that exceed a limit.
-    pub fn turn(&mut self, engine: &mut Engine, is_short_of_memory: bool) {
+    pub(crate) fn turn(&mut self, engine: &mut Engine, is_short_of_memory: bool) {
         if engine.import().is_active() {
             self.end_where(&mut engine.keyspace, IMPORTS, Replica::wants_stream);
         }
@@ -224,11 +224,11 @@ impl Feeds {
     }
 
     /// Drops the replica whose snapshot is being written, if any.
-    pub fn end_snapshot(&mut self, keyspace: &mut Keyspace, reason: &str) {
+    pub(crate) fn end_snapshot(&mut self, keyspace: &mut Keyspace, reason: &str) {
         self.end_where(keyspace, reason, |replica| replica.phase == Phase::Writing);
     }
 
-    pub fn end_all(&mut self, keyspace: &mut Keyspace, reason: &str) {
+    pub(crate) fn end_all(&mut self, keyspace: &mut Keyspace, reason: &str) {
         self.end_where(keyspace, reason, |_| true);
     }
 
@@ -239,7 +239,7 @@ impl Feeds {
     }
 
     /// Returns each replica's INFO line, with offsets that include all effects so far.
-    pub fn describe(&mut self, keyspace: &mut Keyspace) -> Vec<String> {
+    pub(crate) fn describe(&mut self, keyspace: &mut Keyspace) -> Vec<String> {
         self.distribute(keyspace);
         self.replicas.iter().map(Replica::describe).collect()
     }

@@ -16,15 +16,15 @@
 
 mod backlog;
 mod feeds;
-pub mod migrate;
+pub(crate) mod migrate;
 mod replica;
 #[cfg(test)]
 mod tests;
 
-pub use feeds::Feeds;
+pub(crate) use feeds::Feeds;
 
 /// Builds the error for a request that cannot be served now. With any code other than NOMASTERLINK
 /// or LOADING, a redis-server discards its position and falls back to SYNC.
-pub fn refusal(reason: &str) -> String {
+pub(crate) fn refusal(reason: &str) -> String {
     format!("NOMASTERLINK {reason}")
 }

@@ -43,7 +43,7 @@ pub(super) struct Link {
 }
 
 impl Link {
-    pub fn new(client: ClientHandle, net: Mailbox<ToNet>, window_bytes: usize) -> Self {
+    pub(crate) fn new(client: ClientHandle, net: Mailbox<ToNet>, window_bytes: usize) -> Self {
         Self { client, net, inflight: 0, window_bytes }
     }
 
@@ -64,7 +64,7 @@ impl Link {
         self.inflight < self.window_bytes
     }
 
-    pub fn refuse(mut self, reason: &str) {
+    pub(crate) fn refuse(mut self, reason: &str) {
         self.say(&format!("-{}\r\n", refusal(reason)));
         self.tell(ToReplica::Finish);
     }
@@ -102,7 +102,7 @@ pub(super) struct Replica {
     mark: String,
     /// `None` after the connection has broken.
     link: Option<Link>,
-    pub phase: Phase,
+    pub(crate) phase: Phase,
     writer: Option<FileWriter>,
     /// The footprint of the data when its snapshot began, and the bytes that it has read since.
     footprint: usize,
@@ -125,7 +125,13 @@ pub(super) struct Replica {
 }
 
 impl Replica {
-    pub fn new(request: Request, link: Link, id: String, mark: String, now_ms: Millis) -> Self {
+    pub(crate) fn new(
+        request: Request,
+        link: Link,
+        id: String,
+        mark: String,
+        now_ms: Millis,
+    ) -> Self {
         Self {
             framing: if request.takes_mark { Framing::Mark } else { Framing::Buffered },
             withheld: None,
@@ -150,20 +156,20 @@ impl Replica {
         }
     }
 
-    pub fn is_client(&self, client: ClientHandle) -> bool {
+    pub(crate) fn is_client(&self, client: ClientHandle) -> bool {
         self.link.as_ref().is_some_and(|link| link.client == client)
     }
 
-    pub fn is_connected(&self) -> bool {
+    pub(crate) fn is_connected(&self) -> bool {
         self.link.is_some()
     }
 
-    pub fn wants_stream(&self) -> bool {
+    pub(crate) fn wants_stream(&self) -> bool {
         !self.request.only_snapshot
     }
 
     /// Whether effects are added to its backlog.
-    pub fn follows(&self) -> bool {
+    pub(crate) fn follows(&self) -> bool {
         self.wants_stream() && !matches!(self.phase, Phase::Queued | Phase::Ended)
     }
 
@@ -179,7 +185,12 @@ impl Replica {
     }
 
     /// Drops the replica if it would be sent data of a module that it is not known to have.
-    pub fn check_modules(&mut self, keyspace: &mut Keyspace, needed: Modules, known: Modules) {
+    pub(crate) fn check_modules(
+        &mut self,
+        keyspace: &mut Keyspace,
+        needed: Modules,
+        known: Modules,
+    ) {
         let missing = needed.iter().find(|module| !known.contains(*module));
         if let Some(module) = missing.filter(|_| self.request.is_server) {
             let (values, name) = (module.values(), module.name());
@@ -191,7 +202,7 @@ impl Replica {
         }
     }
 
-    pub fn begin_snapshot(&mut self, engine: &mut Engine, flushed: &FlushedData) {
+    pub(crate) fn begin_snapshot(&mut self, engine: &mut Engine, flushed: &FlushedData) {
         let mut flush = self.request.flush.and_then(|index| flushed.open(index));
         flush.iter_mut().for_each(|it| it.includes_others &= !self.request.only_flushed);
         match &flush {
@@ -231,7 +242,7 @@ impl Replica {
     }
 
     /// The progress of its snapshot, if that is being written and is all that it wants.
-    pub fn backup(&self, keyspace: &Keyspace) -> Option<Transfer> {
+    pub(crate) fn backup(&self, keyspace: &Keyspace) -> Option<Transfer> {
         let link =
             self.link.as_ref().filter(|_| !self.wants_stream() && !self.awaits_snapshot())?;
         (self.phase == Phase::Writing).then(|| Transfer {
@@ -245,7 +256,7 @@ impl Replica {
     }
 
     /// Writes a piece of the snapshot; returns whether there was room for one.
-    pub fn write_piece(&mut self, keyspace: &mut Keyspace) -> bool {
+    pub(crate) fn write_piece(&mut self, keyspace: &mut Keyspace) -> bool {
         let link = self.link.as_mut().filter(|link| link.has_room());
         let (Some(writer), Some(link)) = (&mut self.writer, link) else { return false };
         if writer.is_aborted() {
@@ -290,7 +301,7 @@ impl Replica {
         true
     }
 
-    pub fn append(&mut self, recorded: &Recorded) {
+    pub(crate) fn append(&mut self, recorded: &Recorded) {
         let Request { field_deadlines, takes_member_deadlines, .. } = self.request;
         let parts = recorded.parts_for(field_deadlines, takes_member_deadlines);
         parts.for_each(|part| self.backlog.append(part));
@@ -327,7 +338,7 @@ impl Replica {
     }
 
     /// Sends as much as the connection has room for.
-    pub fn send(&mut self, now_ms: Millis) {
+    pub(crate) fn send(&mut self, now_ms: Millis) {
         let awaits_snapshot = self.awaits_snapshot();
         let Some(link) = &mut self.link else { return };
         if link.inflight == 0 {
@@ -361,7 +372,7 @@ impl Replica {
         }
     }
 
-    pub fn on_drained(&mut self, bytes: usize, now_ms: Millis) {
+    pub(crate) fn on_drained(&mut self, bytes: usize, now_ms: Millis) {
         if let Some(link) = &mut self.link {
             link.inflight -= bytes;
             self.drained += bytes;
@@ -369,14 +380,14 @@ impl Replica {
         }
     }
 
-    pub fn on_reached(&mut self, offset: u64) {
+    pub(crate) fn on_reached(&mut self, offset: u64) {
         self.reached = offset.min(self.sent);
         if self.phase == Phase::Loading {
             self.phase = Phase::Online;
         }
     }
 
-    pub fn on_closed(&mut self, keyspace: &mut Keyspace, now_ms: Millis) {
+    pub(crate) fn on_closed(&mut self, keyspace: &mut Keyspace, now_ms: Millis) {
         log::info!("replica {} disconnected", self.name());
         (self.link, self.moved_ms) = (None, now_ms);
         if !self.can_resume() {
@@ -390,7 +401,7 @@ impl Replica {
     }
 
     /// The offset at which a partial resynchronisation can serve the request, if one is possible.
-    pub fn offset_for(&self, request: &Request) -> Option<u64> {
+    pub(crate) fn offset_for(&self, request: &Request) -> Option<u64> {
         let (id, next) = request.position.as_ref().filter(|_| !request.only_snapshot)?;
         let offset = u64::try_from(*next).ok()?.checked_sub(1)?;
         let is_same = id == self.id.as_bytes()
@@ -400,19 +411,19 @@ impl Replica {
     }
 
     /// Resumes the stream on a new connection.
-    pub fn resume(&mut self, request: Request, mut link: Link, offset: u64, now_ms: Millis) {
+    pub(crate) fn resume(&mut self, request: Request, mut link: Link, offset: u64, now_ms: Millis) {
         link.say(&format!("+CONTINUE {}\r\n", self.id));
         (self.request, self.link, self.phase) = (request, Some(link), Phase::Online);
         (self.sent, self.reached, self.moved_ms) = (offset, offset, now_ms);
         log::info!("replica {} resumed at offset {offset}", self.name());
     }
 
-    pub fn buffered_bytes(&self) -> usize {
+    pub(crate) fn buffered_bytes(&self) -> usize {
         self.backlog.bytes() + self.held_bytes
     }
 
     /// Frees what the replica can do without.
-    pub fn shrink(&mut self) {
+    pub(crate) fn shrink(&mut self) {
         self.backlog.forget_before(self.sent);
         if self.phase == Phase::Writing && self.framing == Framing::Buffered {
             self.framing = Framing::Measuring(std::mem::take(&mut self.held_bytes));
@@ -421,12 +432,12 @@ impl Replica {
     }
 
     /// Bytes that are queued because the connection is full.
-    pub fn waiting_bytes(&self) -> u64 {
+    pub(crate) fn waiting_bytes(&self) -> u64 {
         self.backlog.end() - self.sent + self.held_bytes as u64
     }
 
     /// Returns why the replica must be dropped, if it must.
-    pub fn fault(&mut self, limit: OutputLimit, now_ms: Millis) -> Option<&'static str> {
+    pub(crate) fn fault(&mut self, limit: OutputLimit, now_ms: Millis) -> Option<&'static str> {
         let is_over = |max: u64| max > 0 && self.waiting_bytes() > max;
         let is_over_hard = is_over(limit.hard);
         self.over_soft_since_ms =
@@ -438,7 +449,7 @@ impl Replica {
         (now_ms > self.moved_ms + REPLICA_TIMEOUT_MS).then_some("it has stopped reading")
     }
 
-    pub fn end(&mut self, keyspace: &mut Keyspace, reason: &str) {
+    pub(crate) fn end(&mut self, keyspace: &mut Keyspace, reason: &str) {
         if self.writer.take().is_some() {
             keyspace.end_walk();
         }
@@ -450,7 +461,7 @@ impl Replica {
     }
 
     /// The replica's INFO line, with Redis's state names.
-    pub fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let state = match self.phase {
             _ if self.link.is_none() => "disconnected",
             Phase::Queued => "wait_bgsave",

@@ -43,13 +43,6 @@ use crate::shard::SlotSet;
 use crate::snapshot::SnapshotError;
 use crate::sys;
 
-/// Starts a thread that loads the file.
-///
-/// Precondition: this node has just bootstrapped its cluster and is not serving yet.
-pub fn begin_loading(shared: &Arc<Shared>, path: &str) {
-    begin(shared, path, None);
-}
-
 /// Like [`begin_loading`], but also restores users and settings. In a shard, it fails unless the
 /// file fits the shard's slots.
 pub(crate) fn begin_restore(local: &Local, cluster: ClusterId, path: &str) {

@@ -18,14 +18,14 @@ pub(super) struct JsonModule {
 
 impl JsonModule {
     /// `None` for any other module.
-    pub fn new(name: &[u8], version: u32) -> Option<Self> {
+    pub(crate) fn new(name: &[u8], version: u32) -> Option<Self> {
         let dialect = Dialect::of_module(name, version)?;
         let may_create_paths = matches!(dialect, Dialect::RedisJson(DEEP_PATHS_VERSION..));
         Some(Self { name: name.to_vec(), version, may_create_paths })
     }
 
     /// The setting counts as on unless the source says otherwise. It is fixed at startup.
-    pub fn ask_setting(
+    pub(crate) fn ask_setting(
         &mut self,
         proposer: &Proposer,
         link: &mut Link,
@@ -39,7 +39,7 @@ impl JsonModule {
         Ok(())
     }
 
-    pub fn in_info(info: &str) -> Option<Self> {
+    pub(crate) fn in_info(info: &str) -> Option<Self> {
         if info.lines().any(|line| line == "server_name:mayfly") {
             return Self::new(b"mayfly", 0);
         }
@@ -49,7 +49,7 @@ impl JsonModule {
         })
     }
 
-    pub fn in_hello(hello: &Reply) -> Option<Self> {
+    pub(crate) fn in_hello(hello: &Reply) -> Option<Self> {
         let Reply::Array(modules) = field(hello, b"modules")? else { return None };
         modules.iter().find_map(|it| match (field(it, b"name")?, field(it, b"ver")?) {
             (Reply::Bulk(name), &Reply::Integer(ver)) => Self::new(name, ver.try_into().ok()?),
@@ -58,7 +58,7 @@ impl JsonModule {
     }
 
     /// Adds the commands that apply its rules to the rest of a unit.
-    pub fn announce(&self, commands: &mut Commands) {
+    pub(crate) fn announce(&self, commands: &mut Commands) {
         let version = self.version.to_string();
         commands.push(id_of("raft.import"), 0, &[b"JSON", &self.name, version.as_bytes()]);
         if self.may_create_paths {

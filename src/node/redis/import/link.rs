@@ -27,7 +27,7 @@ const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// The interval between acknowledgements.
 const ACK_INTERVAL: Duration = Duration::from_secs(1);
 
-pub struct Link {
+pub(crate) struct Link {
     stream: Stream,
     shared: Arc<Shared>,
     session: u64,
@@ -39,12 +39,12 @@ pub struct Link {
     heard: Instant,
     quoted: Instant,
     /// The bytes of the snapshot that have been read.
-    pub snapshot_bytes: u64,
+    pub(crate) snapshot_bytes: u64,
     /// Acknowledgements carry the applied offset. Until this is set, they are only keepalives.
-    pub acknowledges: bool,
+    pub(crate) acknowledges: bool,
     /// The source has asked for an acknowledgement (GETACK), which is due once this offset is
     /// applied.
-    pub asked_at: Option<u64>,
+    pub(crate) asked_at: Option<u64>,
 }
 
 fn lost(error: impl std::fmt::Display) -> SessionError {
@@ -52,7 +52,7 @@ fn lost(error: impl std::fmt::Display) -> SessionError {
 }
 
 impl Link {
-    pub fn connect(
+    pub(crate) fn connect(
         shared: &Arc<Shared>,
         session: u64,
         source: &HostPort,
@@ -92,16 +92,16 @@ impl Link {
         matches!(self.stream, Stream::Tls(_))
     }
 
-    pub fn send(&mut self, arguments: &[&[u8]]) -> Result<(), SessionError> {
+    pub(crate) fn send(&mut self, arguments: &[&[u8]]) -> Result<(), SessionError> {
         self.stream.write_all(&client::encode(arguments)).map_err(lost)
     }
 
     /// Received bytes that have not been consumed yet.
-    pub fn bytes(&self) -> &[u8] {
+    pub(crate) fn bytes(&self) -> &[u8] {
         &self.received[self.start..]
     }
 
-    pub fn take(&mut self, count: usize) {
+    pub(crate) fn take(&mut self, count: usize) {
         self.start += count;
         if self.start == self.received.len() {
             self.received.clear();
@@ -111,7 +111,7 @@ impl Link {
 
     /// Reads the available bytes, waiting up to [`POLL_INTERVAL`] for some; returns whether
     /// there were any.
-    pub fn read_some(&mut self) -> Result<bool, SessionError> {
+    pub(crate) fn read_some(&mut self) -> Result<bool, SessionError> {
         if self.start > 0 {
             self.received.drain(..self.start);
             self.start = 0;
@@ -156,7 +156,7 @@ impl Link {
 
     /// Returns the next line without its terminator. Skips the empty lines that the source sends as
     /// keepalives while it prepares a snapshot.
-    pub fn line(
+    pub(crate) fn line(
         &mut self,
         wait: &mut impl FnMut() -> Result<(), SessionError>,
     ) -> Result<String, SessionError> {

@@ -38,21 +38,21 @@ enum End {
 }
 
 /// The part of a source's data that is imported.
-pub struct Scope {
+pub(crate) struct Scope {
     /// `None` stands for all keys.
-    pub slots: Option<SlotSet>,
-    pub has_functions: bool,
+    pub(crate) slots: Option<SlotSet>,
+    pub(crate) has_functions: bool,
     /// That of this cluster.
-    pub layout: Layout,
+    pub(crate) layout: Layout,
     /// The source has only some hash slots.
-    pub is_divided: bool,
+    pub(crate) is_divided: bool,
 }
 
 impl Scope {
-    pub const EVERYTHING: Self =
+    pub(crate) const EVERYTHING: Self =
         Self { slots: None, has_functions: true, layout: Layout::CLUSTER, is_divided: false };
 
-    pub fn has_key(&self, database: u64, key: &[u8]) -> bool {
+    pub(crate) fn has_key(&self, database: u64, key: &[u8]) -> bool {
         self.has_key_in(self.layout, database, key)
     }
 
@@ -61,7 +61,7 @@ impl Scope {
     }
 
     /// Fails if the shard that needs the keys of this database may not be following their primary.
-    pub fn check_database(&self, database: u64) -> Result<(), SessionError> {
+    pub(crate) fn check_database(&self, database: u64) -> Result<(), SessionError> {
         match self.is_divided {
             true => check_spread(database, self.layout).map_err(SessionError::Failed),
             false => Ok(()),
@@ -81,7 +81,7 @@ impl Scope {
     }
 
     /// Adds the command that deletes these keys.
-    pub fn flush_keys(&self, commands: &mut Commands) {
+    pub(crate) fn flush_keys(&self, commands: &mut Commands) {
         match self.slots.as_ref().map(SlotSet::to_string) {
             Some(slots) => commands.push(id_of("raft.import"), 0, &[b"CLEAR", slots.as_bytes()]),
             None => commands.push(id_of("flushall"), 0, &[]),
@@ -91,7 +91,7 @@ impl Scope {
 
 /// Loads the snapshot taken at the given replication position; returns the position once all of it
 /// is applied.
-pub fn run(
+pub(crate) fn run(
     proposer: &mut Proposer,
     link: &mut Link,
     (replid, offset): (Vec<u8>, u64),
@@ -143,22 +143,22 @@ fn end_of(line: &str) -> Option<End> {
 }
 
 /// Turns the items of the snapshot into units.
-pub struct Loader<'a> {
-    pub proposer: &'a mut Proposer,
+pub(crate) struct Loader<'a> {
+    pub(crate) proposer: &'a mut Proposer,
     commands: Commands,
     restore: CommandId,
     extend: CommandId,
     /// The database that is selected for the first command after the snapshot.
     database: u8,
-    pub databases: usize,
+    pub(crate) databases: usize,
     /// That of the scope, until a file's settings replace it.
-    pub layout: Layout,
+    pub(crate) layout: Layout,
 }
 
 impl<'a> Loader<'a> {
     /// The old data is deleted together with the first keys, so a snapshot that is rejected earlier
     /// deletes nothing.
-    pub fn replacing(proposer: &'a mut Proposer, scope: &Scope) -> Self {
+    pub(crate) fn replacing(proposer: &'a mut Proposer, scope: &Scope) -> Self {
         let mut loader = Self {
             databases: proposer.databases(),
             layout: scope.layout,
@@ -176,7 +176,7 @@ impl<'a> Loader<'a> {
     }
 
     /// Proposes the content of a snapshot. `inspect` also sees the items outside the scope.
-    pub fn read(
+    pub(crate) fn read(
         &mut self,
         feed: &mut (impl Feed<Error = SessionError> + Periodic),
         scope: &Scope,
@@ -210,7 +210,7 @@ impl<'a> Loader<'a> {
         }
     }
 
-    pub fn push(&mut self, name: &str, database: u8, arguments: &[&[u8]]) {
+    pub(crate) fn push(&mut self, name: &str, database: u8, arguments: &[&[u8]]) {
         self.commands.push(id_of(name), database, arguments);
     }
 

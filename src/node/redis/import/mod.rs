@@ -58,7 +58,6 @@ use crate::node::shared::settings::SharedSettings;
 use crate::node::shared::status::importing::Loading;
 use crate::sys;
 
-pub use file::begin_loading;
 pub(crate) use file::begin_restore;
 
 /// How often the thread checks whether this node leads, and whether its session is over.
@@ -96,7 +95,7 @@ impl Backoff {
 
 /// Publishes an import state that was just applied, and starts the import thread if needed. Returns
 /// whether the source has changed.
-pub fn adopt(shared: &Arc<Shared>, settings: &Arc<SharedSettings>, import: &Import) -> bool {
+pub(crate) fn adopt(shared: &Arc<Shared>, settings: &Arc<SharedSettings>, import: &Import) -> bool {
     let importing = &shared.importing;
     let mut known = importing.lock();
     let is_other = known.import.epoch() != import.epoch();
@@ -125,7 +124,7 @@ pub fn adopt(shared: &Arc<Shared>, settings: &Arc<SharedSettings>, import: &Impo
 }
 
 /// Sets whether client writes are refused.
-pub fn note_read_only(shared: &Shared, is_read_only: bool) {
+pub(crate) fn note_read_only(shared: &Shared, is_read_only: bool) {
     shared.importing.refuses_writes.store(is_read_only, Ordering::Relaxed);
 }
 

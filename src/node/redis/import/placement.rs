@@ -9,7 +9,7 @@ use crate::engine::export::rdb::file::{Item, SHARD_SLOTS, SPREAD_DATABASES};
 use crate::shard::{ByteSet, Layout, SlotSet};
 
 /// Where the layout comes from.
-pub enum Authority {
+pub(crate) enum Authority {
     /// The shards that are already running.
     Cluster(Layout),
     /// The values of the node's options. The first file supplies the other settings, or all of
@@ -19,7 +19,7 @@ pub enum Authority {
     FirstFile,
 }
 
-pub struct Placement {
+pub(crate) struct Placement {
     authority: Authority,
     /// The files have been chosen by slots that they do not record.
     are_listed: bool,
@@ -39,24 +39,24 @@ struct Header {
 }
 
 impl Placement {
-    pub fn new(authority: Authority, are_listed: bool) -> Self {
+    pub(crate) fn new(authority: Authority, are_listed: bool) -> Self {
         let (layout, saved, file, changed) = Default::default();
         Self { authority, are_listed, layout, saved, file, changed }
     }
 
     /// It is final from the first key on.
-    pub fn layout(&self) -> Layout {
+    pub(crate) fn layout(&self) -> Layout {
         self.layout.unwrap_or_default()
     }
 
     /// The value of `spread-databases` with which a new cluster of plain shards must start.
-    pub fn spread_databases(&self) -> Option<String> {
+    pub(crate) fn spread_databases(&self) -> Option<String> {
         let is_new = matches!(self.authority, Authority::Options(_));
         (is_new && self.layout().is_plain()).then(|| self.layout().spread().to_string())
     }
 
     /// Takes every item of every file, the newest file first.
-    pub fn note(&mut self, item: &Item) -> Result<(), String> {
+    pub(crate) fn note(&mut self, item: &Item) -> Result<(), String> {
         match item {
             Item::Aux { name, value } => self
                 .note_field(name, value)

@@ -18,7 +18,7 @@ const PROBES_MAX: usize = 4;
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts the probe with this id, or takes its result.
-pub fn poll(
+pub(crate) fn poll(
     importing: &Importing,
     settings: &SharedSettings,
     id: i64,

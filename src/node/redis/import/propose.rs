@@ -23,34 +23,34 @@ use crate::node::shared::mail::payloads::transfer::Units;
 use crate::node::shared::mail::{Mailbox, ToNet};
 use crate::node::shared::random_id;
 
-pub const TOO_LARGE: &str =
+pub(crate) const TOO_LARGE: &str =
     "the data does not fit into memory; raise the memory limit or add shards";
 
 /// The commands of the next unit.
 #[derive(Default)]
-pub struct Commands {
-    pub batch: Batch,
-    pub count: u32,
+pub(crate) struct Commands {
+    pub(crate) batch: Batch,
+    pub(crate) count: u32,
     /// The bytes that decompression and decoding add to their payloads.
-    pub expansion: usize,
+    pub(crate) expansion: usize,
 }
 
 impl Commands {
-    pub fn push(&mut self, id: CommandId, database: u8, arguments: &[&[u8]]) {
+    pub(crate) fn push(&mut self, id: CommandId, database: u8, arguments: &[&[u8]]) {
         self.batch.push(id, database, arguments);
         self.count += 1;
     }
 
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.batch.clear();
         (self.count, self.expansion) = (0, 0);
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    pub fn fill_a_unit(&self) -> bool {
+    pub(crate) fn fill_a_unit(&self) -> bool {
         self.batch.bytes() + self.expansion >= IMPORT_UNIT_BYTES
             || self.count >= IMPORT_UNIT_COMMANDS
     }
@@ -64,7 +64,7 @@ impl Commands {
 }
 
 /// The proposals of one session.
-pub struct Proposer {
+pub(crate) struct Proposer {
     pub(super) shared: Arc<Shared>,
     net: Mailbox<ToNet>,
     command: CommandId,
@@ -91,7 +91,7 @@ struct InFlight {
 }
 
 /// Periodic work that must continue while a session waits.
-pub trait Periodic {
+pub(crate) trait Periodic {
     /// Called about every [`POLL_INTERVAL`].
     fn periodic(&mut self, reached: &Reached) -> Result<(), SessionError>;
 
@@ -102,7 +102,7 @@ pub trait Periodic {
 }
 
 /// No periodic work.
-pub struct Idle;
+pub(crate) struct Idle;
 
 impl Periodic for Idle {
     fn periodic(&mut self, _: &Reached) -> Result<(), SessionError> {
@@ -110,12 +110,12 @@ impl Periodic for Idle {
     }
 }
 
-pub fn id_of(name: &str) -> CommandId {
+pub(crate) fn id_of(name: &str) -> CommandId {
     lookup(name.as_bytes()).expect("invariant: it is in the table")
 }
 
 /// Proposes RAFT.IMPORT with these arguments.
-pub fn tell(net: &Mailbox<ToNet>, arguments: &[&[u8]]) {
+pub(crate) fn tell(net: &Mailbox<ToNet>, arguments: &[&[u8]]) {
     propose_alone(net, "raft.import", arguments);
 }
 
@@ -128,7 +128,7 @@ fn propose_alone(net: &Mailbox<ToNet>, name: &str, arguments: &[&[u8]]) {
 impl Proposer {
     /// Starts a session and waits until that is applied; returns the import state at that point.
     /// The session of an upstream names its supervisor's session, and its position.
-    pub fn begin(
+    pub(crate) fn begin(
         shared: &Arc<Shared>,
         upstream: Option<(u64, usize)>,
     ) -> Result<(Self, Import), SessionError> {
@@ -155,19 +155,19 @@ impl Proposer {
     }
 
     /// The level of the cluster, which limits the commands that may be proposed.
-    pub fn level(&self) -> Level {
+    pub(crate) fn level(&self) -> Level {
         self.shared.level()
     }
 
     /// How many databases the cluster has.
-    pub fn databases(&self) -> usize {
+    pub(crate) fn databases(&self) -> usize {
         match self.shared.sharding.get() {
             Some(shard) if !shard.layout().is_plain() => 1,
             _ => self.shared.importing.lock().databases,
         }
     }
 
-    pub fn session(&self) -> u64 {
+    pub(crate) fn session(&self) -> u64 {
         self.session
     }
 
@@ -194,22 +194,22 @@ impl Proposer {
 
     /// Proposes RAFT.SETTING before the next unit. Inside a unit, it would bring back the TTL
     /// limits that the unit has suspended.
-    pub fn change_setting(&self, arguments: &[&[u8]]) {
+    pub(crate) fn change_setting(&self, arguments: &[&[u8]]) {
         propose_alone(&self.net, "raft.setting", arguments);
     }
 
-    pub fn tell(&self, arguments: &[&[u8]]) {
+    pub(crate) fn tell(&self, arguments: &[&[u8]]) {
         tell(&self.net, arguments);
     }
 
     /// Proposes a subcommand of RAFT.IMPORT whose first argument is this session.
-    pub fn tell_own(&self, subcommand: &[u8], arguments: &[&[u8]]) {
+    pub(crate) fn tell_own(&self, subcommand: &[u8], arguments: &[&[u8]]) {
         self.tell(&[&[subcommand, self.session.to_string().as_bytes()], arguments].concat());
     }
 
     /// Fails if another session has replaced this one, if one of its units was aborted, or if one
     /// of its commands has failed.
-    pub fn check(&self) -> Result<Position, SessionError> {
+    pub(crate) fn check(&self) -> Result<Position, SessionError> {
         let known = self.shared.importing.lock();
         if let Some(why) = known.import.divergence() {
             return Err(SessionError::Failed(why));
@@ -219,14 +219,14 @@ impl Proposer {
     }
 
     /// The whole state of the import, unless this session has ended.
-    pub fn import(&self) -> Result<Import, SessionError> {
+    pub(crate) fn import(&self) -> Result<Import, SessionError> {
         let import = self.shared.importing.state();
         self.check().map(|_| import)
     }
 
     /// Proposes a unit, once there is room in the window and in memory. Imported commands are never
     /// refused, and a node that they have stalled could not even apply the end of the import.
-    pub fn propose(
+    pub(crate) fn propose(
         &mut self,
         reached: Reached,
         commands: &Commands,
@@ -283,7 +283,7 @@ impl Proposer {
     }
 
     /// Proposes a unit at once.
-    pub fn send(&mut self, reached: Reached, commands: &Commands) {
+    pub(crate) fn send(&mut self, reached: Reached, commands: &Commands) {
         let (growth, count, commands) = (commands.growth(), commands.count, &commands.batch);
         self.has_proposed = true;
         let unit = Unit { session: self.session, number: self.number, reached };
@@ -302,7 +302,7 @@ impl Proposer {
     }
 
     /// Waits until all units are applied.
-    pub fn settle(&mut self, periodic: &mut impl Periodic) -> Result<(), SessionError> {
+    pub(crate) fn settle(&mut self, periodic: &mut impl Periodic) -> Result<(), SessionError> {
         self.wait_until(periodic, |it| it.in_flight.is_empty())
     }
 

@@ -3,7 +3,7 @@
 use crate::engine::base::number::parse_integer;
 
 /// Returns equivalent arguments that Mayfly accepts; `None` if no rewrite is needed.
-pub fn rewritten<'a>(name: &str, arguments: &[&'a [u8]]) -> Option<Vec<&'a [u8]>> {
+pub(crate) fn rewritten<'a>(name: &str, arguments: &[&'a [u8]]) -> Option<Vec<&'a [u8]>> {
     match name {
         "xadd" | "xtrim" => without_limit(arguments),
         "hsetex" => with_fields_last(arguments, 2),
@@ -15,7 +15,7 @@ pub fn rewritten<'a>(name: &str, arguments: &[&'a [u8]]) -> Option<Vec<&'a [u8]>
 /// Whether the command changed nothing at the source. Redis replaces the `*` of XADD with the new
 /// entry's id, so it remains only if IDMP found a duplicate. Looking that up again would not be
 /// exact: the id may have expired meanwhile.
-pub fn is_duplicate(name: &str, arguments: &[&[u8]]) -> bool {
+pub(crate) fn is_duplicate(name: &str, arguments: &[&[u8]]) -> bool {
     let (mut rest, mut is_idempotent) = (arguments.get(1..).unwrap_or_default(), false);
     while name == "xadd"
         && let [option, next, ..] = rest

@@ -12,7 +12,7 @@ use crate::node::overview::Info;
 const PAGE_KEYS: usize = 1000;
 
 /// A connection to one primary of the source.
-pub trait Sampled {
+pub(crate) trait Sampled {
     type Error;
 
     /// Runs encoded requests. Error replies are returned as replies.
@@ -22,7 +22,7 @@ pub trait Sampled {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum Problem {
+pub(crate) enum Problem {
     #[error("cannot SCAN the source: {0}")]
     NoScan(String),
     #[error(
@@ -33,13 +33,13 @@ pub enum Problem {
 }
 
 /// The memory of each key in the cluster.
-pub type Sizes = BTreeMap<Vec<u8>, u64>;
+pub(crate) type Sizes = BTreeMap<Vec<u8>, u64>;
 
 type OnKeys<'a, S, T> = &'a mut dyn FnMut(&mut S, &[Vec<u8>]) -> Result<T, <S as Sampled>::Error>;
 
 /// Visits up to `limit` keys. They come in hash order, so any number of them is a fair sample. A
 /// key may come twice.
-pub fn scan<S: Sampled>(
+pub(crate) fn scan<S: Sampled>(
     source: &mut S,
     database: u64,
     mut limit: usize,
@@ -71,7 +71,7 @@ pub fn scan<S: Sampled>(
     }
 }
 
-pub fn check_types<S: Sampled>(
+pub(crate) fn check_types<S: Sampled>(
     source: &mut S,
     database: u64,
     keys: &[Vec<u8>],
@@ -89,15 +89,15 @@ pub fn check_types<S: Sampled>(
     Ok(())
 }
 
-pub struct SampleSize {
+pub(crate) struct SampleSize {
     /// For each database.
-    pub keys: usize,
+    pub(crate) keys: usize,
     /// Values of these sizes are decoded, where 0 is unknown. Others count at the source's size.
-    pub value_bytes: RangeInclusive<u64>,
+    pub(crate) value_bytes: RangeInclusive<u64>,
 }
 
 /// The measured keys of one primary.
-pub struct Sample {
+pub(crate) struct Sample {
     size: SampleSize,
     /// The memory of each key in the cluster.
     sizes: Vec<u64>,
@@ -106,12 +106,12 @@ pub struct Sample {
 }
 
 impl Sample {
-    pub fn new(size: SampleSize) -> Self {
+    pub(crate) fn new(size: SampleSize) -> Self {
         Self { size, sizes: Vec::new(), source_bytes: 0 }
     }
 
     /// Adds some keys of a database, and returns them. `decode` may leave keys out.
-    pub fn take<S: Sampled>(
+    pub(crate) fn take<S: Sampled>(
         &mut self,
         source: &mut S,
         database: u64,
@@ -137,7 +137,7 @@ impl Sample {
 
     /// Estimates the memory of the other keys. Going by their count misses the few largest, and
     /// the source's dataset size leaves out much of what small ones take, so the higher one counts.
-    pub fn rest(&mut self, keys: u64, source: &Info) -> u64 {
+    pub(crate) fn rest(&mut self, keys: u64, source: &Info) -> u64 {
         let others = keys.saturating_sub(self.sizes.len() as u64);
         if others == 0 {
             return 0;

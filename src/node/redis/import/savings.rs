@@ -33,16 +33,16 @@ struct Sample {
 
 /// A key that comes in one part.
 pub(crate) struct Key<'a> {
-    pub database: u64,
-    pub name: &'a [u8],
-    pub payload: &'a [u8],
-    pub has_ttl: bool,
+    pub(crate) database: u64,
+    pub(crate) name: &'a [u8],
+    pub(crate) payload: &'a [u8],
+    pub(crate) has_ttl: bool,
     /// Its memory while it is plain.
-    pub bytes: u64,
+    pub(crate) bytes: u64,
 }
 
 impl Savings {
-    pub fn add(&mut self, Key { database, name, payload, has_ttl, bytes }: Key<'_>) {
+    pub(crate) fn add(&mut self, Key { database, name, payload, has_ttl, bytes }: Key<'_>) {
         let may_suit = payload.first() == Some(&kind::STRING)
             && LENGTHS.contains(&(bytes as usize).saturating_sub(name.len()));
         if !may_suit {
@@ -67,7 +67,7 @@ impl Savings {
     }
 
     /// The memory that the added keys of a database save, if it is not protected.
-    pub fn of(&self, database: u64, is_policy_volatile: bool) -> u64 {
+    pub(crate) fn of(&self, database: u64, is_policy_volatile: bool) -> u64 {
         let Some([persistent, volatile]) = self.bytes.get(&database) else { return 0 };
         let strings = || Vec::from_iter(self.samples.iter().map(|it| &it.string));
         let stored_lens = self.stored_lens.get_or_init(|| estimate(&strings()));

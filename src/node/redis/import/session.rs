@@ -21,7 +21,7 @@ use crate::shard::SlotSet;
 
 /// Why a session has ended.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SessionError {
+pub(crate) enum SessionError {
     /// Another session, of this node or another one, has taken its place.
     #[error("the session is over")]
     Over,
@@ -41,7 +41,7 @@ const QUOTED_BYTES_MAX: usize = 200;
 
 impl SessionError {
     /// `evidence` names the slots, or the command that has shown it.
-    pub fn slots_moved(evidence: &str) -> Self {
+    pub(crate) fn slots_moved(evidence: &str) -> Self {
         Self::Failed(format!(
             "slots are moving or have moved at the source ({evidence}); let its resharding finish, \
              and start the import again"
@@ -49,7 +49,10 @@ impl SessionError {
     }
 }
 
-pub fn run(shared: &Arc<Shared>, settings: &Arc<SharedSettings>) -> Result<(), SessionError> {
+pub(crate) fn run(
+    shared: &Arc<Shared>,
+    settings: &Arc<SharedSettings>,
+) -> Result<(), SessionError> {
     in_session(shared, None, |proposer, source| {
         shared.importing.transfer.read_bytes.store(0, Ordering::Relaxed);
         shared.importing.transfer.total_bytes.store(0, Ordering::Relaxed);
@@ -68,7 +71,7 @@ pub fn run(shared: &Arc<Shared>, settings: &Arc<SharedSettings>) -> Result<(), S
 }
 
 /// Follows one primary for a shard. See [`Proposer::begin`] for `upstream`.
-pub fn run_upstream(
+pub(crate) fn run_upstream(
     shared: &Arc<Shared>,
     settings: &SharedSettings,
     upstream: (u64, usize),

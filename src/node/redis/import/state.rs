@@ -18,7 +18,7 @@ use crate::node::shared::Shared;
 use crate::node::shared::settings::SharedSettings;
 use crate::numbers::Millis;
 
-pub struct Restorer<'a> {
+pub(crate) struct Restorer<'a> {
     settings: &'a SharedSettings,
     configured: Seed,
     /// The cluster expects its scheduled backups to continue, and warns if they do not.
@@ -31,7 +31,7 @@ pub struct Restorer<'a> {
 }
 
 impl<'a> Restorer<'a> {
-    pub fn new(shared: &Shared, settings: &'a SharedSettings, has_schedule: bool) -> Self {
+    pub(crate) fn new(shared: &Shared, settings: &'a SharedSettings, has_schedule: bool) -> Self {
         let all_channels = settings.get(PUBSUB_DEFAULT) == "allchannels";
         let configured = shared.users.seed(&settings.get("requirepass"), all_channels);
         let manifest = Manifest::default();
@@ -46,7 +46,11 @@ impl<'a> Restorer<'a> {
         }
     }
 
-    pub fn take(&mut self, item: &Item, loader: &mut Loader<'_>) -> Result<(), SessionError> {
+    pub(crate) fn take(
+        &mut self,
+        item: &Item,
+        loader: &mut Loader<'_>,
+    ) -> Result<(), SessionError> {
         match item {
             Item::Aux { name, value } => self.field(name, value, loader).ok_or_else(|| {
                 SessionError::Failed(format!("its field {} is corrupt", name.escape_ascii()))

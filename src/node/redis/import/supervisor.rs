@@ -27,7 +27,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs until the import's session ends, which ends those of the primaries too.
-pub fn run(proposer: &Proposer, settings: &Arc<SharedSettings>) -> Result<(), SessionError> {
+pub(crate) fn run(proposer: &Proposer, settings: &Arc<SharedSettings>) -> Result<(), SessionError> {
     let mut import = proposer.import()?;
     if import.upstreams().is_empty() {
         import = divide(proposer, settings, &import)?;

@@ -14,16 +14,16 @@ use crate::tls::{Dialler, Refusal, is_rejection};
 #[derive(Clone, Debug)]
 pub(crate) struct Access {
     /// Empty for the default user.
-    pub user: Vec<u8>,
+    pub(crate) user: Vec<u8>,
     /// Empty if there is no password.
-    pub password: Vec<u8>,
-    pub tls: Option<Dialler>,
-    pub timeout: Duration,
+    pub(crate) password: Vec<u8>,
+    pub(crate) tls: Option<Dialler>,
+    pub(crate) timeout: Duration,
 }
 
 /// A connection to a node of the source. Errors name its address.
 pub(crate) struct SourceNode {
-    pub address: String,
+    pub(crate) address: String,
     client: Client,
     uses_tls: bool,
 }
@@ -31,11 +31,11 @@ pub(crate) struct SourceNode {
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub(crate) struct SourceError {
-    pub message: String,
+    pub(crate) message: String,
     /// `None` unless the source has replied with an error.
-    pub code: Option<ErrorCode>,
+    pub(crate) code: Option<ErrorCode>,
     /// One side has rejected the other's TLS setup, which waiting does not cure.
-    pub is_tls: bool,
+    pub(crate) is_tls: bool,
 }
 
 impl From<String> for SourceError {
@@ -48,21 +48,21 @@ impl From<String> for SourceError {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Topology {
     /// The primaries that have slots.
-    pub groups: Vec<Group>,
+    pub(crate) groups: Vec<Group>,
     /// The slots that the node itself is migrating or importing, key by key.
-    pub moving: SlotSet,
+    pub(crate) moving: SlotSet,
     /// The addresses of all nodes, including failed primaries that have been replaced.
-    pub members: Vec<String>,
+    pub(crate) members: Vec<String>,
 }
 
 /// A primary and its replicas.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Group {
-    pub slots: SlotSet,
-    pub primary: String,
-    pub replicas: Vec<String>,
+    pub(crate) slots: SlotSet,
+    pub(crate) primary: String,
+    pub(crate) replicas: Vec<String>,
     /// The primary is the node that was asked, so this is not hearsay.
-    pub is_own: bool,
+    pub(crate) is_own: bool,
 }
 
 impl SourceError {
@@ -99,7 +99,7 @@ pub(super) fn dial_source(
 }
 
 impl Access {
-    pub fn connect(&self, address: &str) -> Result<SourceNode, SourceError> {
+    pub(crate) fn connect(&self, address: &str) -> Result<SourceNode, SourceError> {
         let client = dial_source(address, self.tls.as_ref(), self.timeout)?;
         let uses_tls = self.tls.is_some();
         let mut node = SourceNode { address: address.to_owned(), client, uses_tls };
@@ -116,7 +116,7 @@ impl Access {
 
 impl SourceNode {
     /// An error reply is returned as an error. The connection must not be used after any other.
-    pub fn call(&mut self, arguments: &[&[u8]]) -> Result<Reply, SourceError> {
+    pub(crate) fn call(&mut self, arguments: &[&[u8]]) -> Result<Reply, SourceError> {
         match self.client.send(arguments).and_then(|()| self.client.receive()) {
             Ok(Reply::Error(text)) => {
                 let name = String::from_utf8_lossy(arguments[0]);
@@ -128,7 +128,7 @@ impl SourceNode {
     }
 
     /// Error replies are returned as replies.
-    pub fn pipeline(
+    pub(crate) fn pipeline(
         &mut self,
         database: u64,
         requests: &[Vec<u8>],
@@ -157,14 +157,14 @@ impl SourceNode {
                 && self.text(&[b"INFO"]).is_ok_and(|it| !it.contains("cluster_enabled:1"))
     }
 
-    pub fn text(&mut self, arguments: &[&[u8]]) -> Result<String, SourceError> {
+    pub(crate) fn text(&mut self, arguments: &[&[u8]]) -> Result<String, SourceError> {
         match self.call(arguments)? {
             Reply::Bulk(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
             _ => Err(self.failure("unexpected reply")),
         }
     }
 
-    pub fn topology(&mut self) -> Result<Topology, SourceError> {
+    pub(crate) fn topology(&mut self) -> Result<Topology, SourceError> {
         match self.text(&[b"CLUSTER", b"NODES"]) {
             Err(why) if self.is_standalone(&why) => {
                 let (slots, primary) = (SlotSet::all(), self.address.clone());
@@ -216,19 +216,19 @@ impl Topology {
 
     /// The nodes that can name a group's primary after a failover. Its own come first. The others
     /// also learn of a replica that was added later.
-    pub fn nodes_to_ask(&self, group: &Group) -> Vec<String> {
+    pub(crate) fn nodes_to_ask(&self, group: &Group) -> Vec<String> {
         let others = self.members.iter().filter(|it| group.nodes().all(|own| own != *it));
         group.nodes().chain(others).take(SHARD_NODES_MAX).cloned().collect()
     }
 
     /// The slots that have no primary.
-    pub fn unserved(&self) -> SlotSet {
+    pub(crate) fn unserved(&self) -> SlotSet {
         self.groups.iter().flat_map(|it| it.slots.ranges()).collect::<SlotSet>().complement()
     }
 }
 
 impl Group {
-    pub fn nodes(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = &String> {
         [&self.primary].into_iter().chain(&self.replicas)
     }
 }

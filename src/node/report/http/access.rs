@@ -23,13 +23,13 @@ use crate::node::report::info::activity::List;
 use crate::node::shared::settings::Live;
 use crate::tls::ClientAuth;
 
-pub struct AccessControl {
+pub(crate) struct AccessControl {
     /// Stored as a digest, so that the timing of a comparison leaks nothing about the password.
     password: Option<[u8; 32]>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub(crate) enum Refusal {
     #[error("cross-origin requests are not allowed")]
     CrossOrigin,
     #[error(
@@ -64,12 +64,12 @@ pub enum Refusal {
 }
 
 impl AccessControl {
-    pub fn new(password: Option<&str>) -> Self {
+    pub(crate) fn new(password: Option<&str>) -> Self {
         Self { password: password.map(|password| Sha256::digest(password).into()) }
     }
 
     /// The checks that can be made without waiting for a core.
-    pub fn check(&self, headers: &HeaderMap, peer: IpAddr) -> Result<(), Refusal> {
+    pub(crate) fn check(&self, headers: &HeaderMap, peer: IpAddr) -> Result<(), Refusal> {
         if is_cross_origin(headers) {
             return Err(Refusal::CrossOrigin);
         }
@@ -89,7 +89,7 @@ impl AccessControl {
 
     /// Without `http-password`, applies the default user's ACL, so that this port reveals no more
     /// than the client port.
-    pub fn check_user(&self, headers: &HeaderMap, users: &Acl) -> Result<(), Refusal> {
+    pub(crate) fn check_user(&self, headers: &HeaderMap, users: &Acl) -> Result<(), Refusal> {
         let user = users.default_user();
         let info = lookup(b"info").expect("invariant: the node knows INFO");
         let is_user =
@@ -102,13 +102,13 @@ impl AccessControl {
     }
 
     /// Checks whether a request may see key names. Precondition: it has passed the other checks.
-    pub fn check_keys(&self, headers: &HeaderMap, users: &Acl) -> Result<(), Refusal> {
+    pub(crate) fn check_keys(&self, headers: &HeaderMap, users: &Acl) -> Result<(), Refusal> {
         let may_browse = self.logins(headers, users).any(User::may_browse_keys);
         may_browse.then_some(()).ok_or(Refusal::KeyPermissions)
     }
 
     /// The lists of `/activity` that a request may see. Precondition: as for [`Self::check_keys`].
-    pub fn visible_lists(&self, headers: &HeaderMap, view: &NodeView<'_>) -> Vec<List> {
+    pub(crate) fn visible_lists(&self, headers: &HeaderMap, view: &NodeView<'_>) -> Vec<List> {
         let is_visible = |list: &List| {
             self.logins(headers, view.users).any(|user| list.is_visible_to(user, view))
         };
@@ -129,13 +129,13 @@ impl AccessControl {
 }
 
 /// Whether the client port accepts only clients with certificates.
-pub fn needs_certificate(settings: &Live) -> bool {
+pub(crate) fn needs_certificate(settings: &Live) -> bool {
     settings.shared().get("port") == "0"
         && settings.locks.keys().options.client_auth == ClientAuth::Yes
 }
 
 /// Refuses if the client port needs more than a password to list keys.
-pub fn check_client_port(settings: &Live) -> Result<(), Refusal> {
+pub(crate) fn check_client_port(settings: &Live) -> Result<(), Refusal> {
     let is_renamed = settings.renames.commands().any(|it| ["scan", "select"].contains(&it.name));
     if needs_certificate(settings) || is_renamed { Err(Refusal::KeysRestricted) } else { Ok(()) }
 }

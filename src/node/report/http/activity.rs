@@ -10,7 +10,7 @@ use crate::node::overview::{Ask, Info, Json, NodeSurvey, member_addresses};
 use crate::node::report::info::activity::{List, ROWS_MAX, section};
 use crate::node::report::info::as_answer;
 
-pub struct ClusterActivity {
+pub(crate) struct ClusterActivity {
     survey: NodeSurvey,
     /// By address. A member that did not answer has no fields.
     members: BTreeMap<String, Info>,
@@ -18,13 +18,13 @@ pub struct ClusterActivity {
 }
 
 impl ClusterActivity {
-    pub fn new(survey: NodeSurvey) -> Self {
+    pub(crate) fn new(survey: NodeSurvey) -> Self {
         let survey = survey.of_sections(&["raft", "activity"]);
         Self { survey, members: BTreeMap::new(), asked_at: None }
     }
 
     /// Any list other than the `visible` ones is null.
-    pub async fn request(&mut self, visible: &[List], reports: &Reports<'_>) -> Json {
+    pub(crate) async fn request(&mut self, visible: &[List], reports: &Reports<'_>) -> Json {
         if !visible.is_empty() && self.asked_at.is_none_or(|at| at.elapsed() >= CACHE_AGE_MAX) {
             self.refresh(reports).await;
         }

@@ -11,7 +11,7 @@ use crate::numbers::Term;
 use crate::raft::types::Member;
 
 /// The node's state at one moment.
-pub struct Observation {
+pub(crate) struct Observation {
     raft: RaftReport,
     state: NodeState,
     level: Level,
@@ -19,7 +19,7 @@ pub struct Observation {
     is_short_of_memory: bool,
 }
 
-pub struct Event {
+pub(crate) struct Event {
     /// `cluster` if every member sees the event, `node` if only this one does.
     scope: &'static str,
     tone: Tone,
@@ -45,7 +45,7 @@ impl fmt::Display for Event {
 }
 
 impl Observation {
-    pub fn at_start() -> Self {
+    pub(crate) fn at_start() -> Self {
         Self {
             raft: RaftReport::default(),
             state: NodeState::Uninitialized,
@@ -55,7 +55,7 @@ impl Observation {
         }
     }
 
-    pub fn of(raft: RaftReport, shared: &Shared) -> Self {
+    pub(crate) fn of(raft: RaftReport, shared: &Shared) -> Self {
         Self {
             raft,
             state: shared.state(),
@@ -76,7 +76,7 @@ impl Observation {
 }
 
 /// `name` is this node's name.
-pub fn between(before: &Observation, now: &Observation, name: &str) -> Vec<Event> {
+pub(crate) fn between(before: &Observation, now: &Observation, name: &str) -> Vec<Event> {
     let with_scope = |scope| move |(tone, text)| Event { scope, tone, text };
     let own = of_node(before, now, name).into_iter().map(with_scope("node"));
     own.chain(of_cluster(before, now).into_iter().map(with_scope("cluster"))).collect()

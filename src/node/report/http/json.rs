@@ -4,7 +4,7 @@ use crate::node::overview::Json;
 use crate::node::report::info::{Fields, Sections, Value};
 
 /// One object for each section. Records become nested objects.
-pub fn sections(sections: &Sections) -> Json {
+pub(crate) fn sections(sections: &Sections) -> Json {
     let names: Vec<String> = sections.0.iter().map(|(title, _)| title.to_lowercase()).collect();
     let objects = sections.0.iter().map(|(_, fields)| object(fields));
     Json::object(names.iter().map(String::as_str).zip(objects))

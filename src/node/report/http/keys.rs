@@ -5,7 +5,7 @@ use crate::engine::keyspace::top_keys::{Ranking, TopKey};
 use crate::node::overview::Json;
 
 /// The last complete result, or else what the first search has found so far.
-pub fn request(source: &Source) -> Json {
+pub(crate) fn request(source: &Source) -> Json {
     let searcher = &source.sampling().keys;
     let (age_ms, [hottest, biggest]) = match searcher.request() {
         Some(found) => (Some(found.age_ms()), [found.hottest.clone(), found.biggest.clone()]),

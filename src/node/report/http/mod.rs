@@ -30,7 +30,7 @@ use hyper_util::rt::TokioIo;
 use socket2::Socket;
 
 use self::routes::Routes;
-pub use self::source::Source;
+pub(crate) use self::source::Source;
 use self::transport::{Stream, Timer};
 use crate::config::HttpConfig;
 use crate::node::host::tasks::{self, Direction, Pollable, Queue, Task};
@@ -49,7 +49,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Starts the HTTP server, which runs until the process exits.
-pub fn begin(sockets: Vec<Socket>, config: &HttpConfig, source: Source) -> io::Result<()> {
+pub(crate) fn begin(sockets: Vec<Socket>, config: &HttpConfig, source: Source) -> io::Result<()> {
     if sockets.is_empty() {
         return Ok(());
     }

@@ -7,20 +7,24 @@ use super::source::Reports;
 use crate::node::overview::{Ask, NodeSurvey, PREFIX_SECTIONS, PrefixPoll, PrefixSources};
 use crate::node::report::info::{as_answer, prefixes};
 
-pub struct ClusterPrefixes {
+pub(crate) struct ClusterPrefixes {
     survey: NodeSurvey,
     poll: PrefixPoll,
     last: Option<(Instant, String)>,
 }
 
 impl ClusterPrefixes {
-    pub fn new(survey: NodeSurvey) -> Self {
+    pub(crate) fn new(survey: NodeSurvey) -> Self {
         let survey = survey.of_sections(PREFIX_SECTIONS);
         Self { survey, poll: PrefixPoll::default(), last: None }
     }
 
     /// Precondition: the request may see key names.
-    pub async fn request(&mut self, sources: &PrefixSources, reports: &Reports<'_>) -> String {
+    pub(crate) async fn request(
+        &mut self,
+        sources: &PrefixSources,
+        reports: &Reports<'_>,
+    ) -> String {
         if let Some((_, text)) = self.last.as_ref().filter(|it| it.0.elapsed() < CACHE_AGE_MAX) {
             return text.clone();
         }

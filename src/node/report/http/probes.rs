@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_millis(800);
 /// Fails only if a role has been stuck for longer than the other members tolerate a busy node. A
 /// failed liveness probe kills the node and its data, so neither a long command nor a lost quorum
 /// may fail it.
-pub fn is_alive(source: &Source) -> Result<(), String> {
+pub(crate) fn is_alive(source: &Source) -> Result<(), String> {
     let sampling = source.sampling();
     let net = source.shared.observed.net_silence();
     for (role, age) in
@@ -29,7 +29,7 @@ pub fn is_alive(source: &Source) -> Result<(), String> {
     Ok(())
 }
 
-pub async fn is_ready(source: &Source, goal: Ready) -> Result<(), String> {
+pub(crate) async fn is_ready(source: &Source, goal: Ready) -> Result<(), String> {
     let deadline = Instant::now() + TIMEOUT;
     let raft = timeout_at(deadline, source.raft()).await.ok_or("the node is busy")?;
     if let Some(obstacle) = readiness::obstacle_of_node(goal, source.shared.state(), &raft) {

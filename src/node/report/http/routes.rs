@@ -45,7 +45,7 @@ pub(super) const CACHE_AGE_MAX: Duration = Duration::from_millis(500);
 /// A member that takes longer than this to reply is shown as silent.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub struct Routes {
+pub(crate) struct Routes {
     source: Source,
     access: AccessControl,
     status: Mutex<Status>,
@@ -73,7 +73,7 @@ enum Content {
 
 impl Routes {
     /// Precondition: called by a task.
-    pub fn new(source: Source, password: Option<&str>) -> Self {
+    pub(crate) fn new(source: Source, password: Option<&str>) -> Self {
         let survey = || NodeSurvey::new(Arc::clone(&source.settings), MEMBER_TIMEOUT);
         let status = Status {
             members: survey(),
@@ -86,7 +86,7 @@ impl Routes {
         Self { source, access: AccessControl::new(password), status, prefixes, activity }
     }
 
-    pub async fn answer(&self, request: &Parts, peer: IpAddr) -> Response<String> {
+    pub(crate) async fn answer(&self, request: &Parts, peer: IpAddr) -> Response<String> {
         if ![Method::GET, Method::HEAD].contains(&request.method) {
             return line(StatusCode::METHOD_NOT_ALLOWED, "this port is read-only; use GET or HEAD");
         }

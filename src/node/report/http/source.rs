@@ -20,22 +20,22 @@ use crate::raft::Now;
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone)]
-pub struct Source {
-    pub shared: Arc<Shared>,
-    pub settings: Arc<SharedSettings>,
-    pub clock: Clock,
+pub(crate) struct Source {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) settings: Arc<SharedSettings>,
+    pub(crate) clock: Clock,
     /// Used to wake the cores that run the raft and apply roles.
-    pub doorbells: Vec<Doorbell>,
+    pub(crate) doorbells: Vec<Doorbell>,
 }
 
-pub struct Reports<'a> {
-    pub source: &'a Source,
-    pub raft: RaftReport,
-    pub engine: EngineReport,
+pub(crate) struct Reports<'a> {
+    pub(crate) source: &'a Source,
+    pub(crate) raft: RaftReport,
+    pub(crate) engine: EngineReport,
     /// The ACL users of the client port.
-    pub users: Arc<Acl>,
+    pub(crate) users: Arc<Acl>,
     /// Whether both roles replied in time. If one did not, its previous report is used.
-    pub is_fresh: bool,
+    pub(crate) is_fresh: bool,
 }
 
 impl Source {
@@ -77,13 +77,13 @@ impl Source {
 }
 
 impl Reports<'_> {
-    pub fn view(&self) -> NodeView<'_> {
+    pub(crate) fn view(&self) -> NodeView<'_> {
         let Source { shared, settings, clock, .. } = self.source;
         let Now { monotonic_ms: now_ms, unix_ms } = clock.now();
         NodeView { shared, settings, users: &self.users, now_ms, unix_ms }
     }
 
-    pub fn info(&self, sections: &[&str]) -> Sections {
+    pub(crate) fn info(&self, sections: &[&str]) -> Sections {
         Sections::of(sections, &self.raft, &self.engine, &self.view())
     }
 }

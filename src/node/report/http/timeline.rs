@@ -63,7 +63,7 @@ impl Totals {
 
 /// Runs forever. It also keeps the reports fresh, which `/livez` relies on because it checks their
 /// age.
-pub async fn record(source: Source) {
+pub(crate) async fn record(source: Source) {
     let (mut points, mut events) = (VecDeque::new(), VecDeque::new());
     let (mut totals, mut latest) = (Totals::of(&source), Observation::at_start());
     loop {

@@ -12,7 +12,7 @@ use crate::node::host::tasks::{self, Direction, Pollable};
 
 type Polled<T = ()> = Poll<io::Result<T>>;
 
-pub struct Stream(pub Pollable<TcpStream>);
+pub(crate) struct Stream(pub(crate) Pollable<TcpStream>);
 
 impl AsyncRead for Stream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, to: &mut ReadBuf<'_>) -> Polled {
@@ -35,7 +35,7 @@ impl AsyncWrite for Stream {
     }
 }
 
-pub struct Timer;
+pub(crate) struct Timer;
 
 impl hyper::rt::Sleep for tasks::Sleep {}
 

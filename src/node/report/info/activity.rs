@@ -14,13 +14,13 @@ use crate::node::shared::stats::activity::Activity;
 use crate::node::shared::stats::commandlog::{LogEntry, LogKind};
 
 /// The length of each list on the page.
-pub const ROWS_MAX: usize = 10;
+pub(crate) const ROWS_MAX: usize = 10;
 
 /// Of a command with more keys, only this many are counted, with a higher weight.
 const COUNTED_KEYS_MAX: usize = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum List {
+pub(crate) enum List {
     /// Commands per second, database, name.
     Keys,
     /// Commands per second, address, user, name.
@@ -30,15 +30,15 @@ pub enum List {
 }
 
 impl List {
-    pub const ALL: [Self; 3] = [Self::Keys, Self::Clients, Self::Slow];
+    pub(crate) const ALL: [Self; 3] = [Self::Keys, Self::Clients, Self::Slow];
 
     /// The name of its numbered fields.
-    pub fn field(self) -> &'static str {
+    pub(crate) fn field(self) -> &'static str {
         ["activity_key", "activity_client", "activity_slow"][self as usize]
     }
 
     /// Whether the user could find out as much with other commands.
-    pub fn is_visible_to(self, user: &User, view: &NodeView<'_>) -> bool {
+    pub(crate) fn is_visible_to(self, user: &User, view: &NodeView<'_>) -> bool {
         let renames = view.settings.tunables().renames;
         let exists = |name: &[u8]| renames.find(name).is_some_and(|it| it.name.as_bytes() == name);
         let may_run = |argv: &[&[u8]]| {
@@ -55,7 +55,7 @@ impl List {
 
 /// Counts a sampled command that stands for `weight` others.
 #[inline(never)]
-pub fn count(
+pub(crate) fn count(
     activity: &Activity,
     session: &Session,
     (database, spec, argv): (u8, &CommandSpec, &[&[u8]]),
@@ -75,7 +75,7 @@ pub fn count(
 }
 
 /// The section with these lists. Asking for it keeps the sampling going.
-pub fn section(lists: &[List], view: &NodeView<'_>) -> (&'static str, Fields) {
+pub(crate) fn section(lists: &[List], view: &NodeView<'_>) -> (&'static str, Fields) {
     let names: Vec<_> = lists.iter().map(|list| list.field()).collect();
     let (mut fields, observed) =
         (fields![("activity_lists", names.join(" "))], &view.shared.observed);

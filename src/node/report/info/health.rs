@@ -18,13 +18,13 @@ use crate::raft::slow::Assessment;
 use crate::raft::types::Member;
 
 /// The sections that [`conclusions`] are drawn from.
-pub const EVIDENCE: [&str; 7] =
+pub(crate) const EVIDENCE: [&str; 7] =
     ["Server", "Memory", "Replication", "Databases", "Raft", "Shards", "Health"];
 
 /// Bounds the fields of flushes, but leaves room for a FLUSHALL of the default 16 databases.
 const FLUSHES_MAX: usize = 32;
 
-pub fn fields(&Sources { raft, engine, view, .. }: &Sources<'_>) -> Fields {
+pub(crate) fn fields(&Sources { raft, engine, view, .. }: &Sources<'_>) -> Fields {
     let obstacle = restart_obstacle(raft, view.shared.state());
     let may_restart = obstacle.map_or(Value::Flag(true), |why| format!("no ({why})").into());
     let mut all = fields![
@@ -161,7 +161,7 @@ fn backups(view: &NodeView<'_>) -> Fields {
 }
 
 /// The last fields of INFO health: what the health model makes of this node's other fields.
-pub fn conclusions(sections: &[(&str, Fields)], view: &NodeView<'_>) -> Fields {
+pub(crate) fn conclusions(sections: &[(&str, Fields)], view: &NodeView<'_>) -> Fields {
     let evidence = as_answer(sections.iter().filter(|(title, _)| EVIDENCE.contains(title)));
     let overview = Overview::of_node(&view.shared.client_address, evidence);
     let overview = overview.with_cli_options(view.cli_options());
@@ -236,7 +236,7 @@ fn voters_gone(raft: &RaftReport) -> Fields {
     raft.voters_gone().map(part).collect()
 }
 
-pub fn timeline(&Sources { view, .. }: &Sources<'_>) -> Fields {
+pub(crate) fn timeline(&Sources { view, .. }: &Sources<'_>) -> Fields {
     let mut all = fields![("timeline_now_ms", view.now_ms)];
     let recorded = view.shared.observed.sampling.timeline();
     all.extend(recorded.iter().map(|(name, text)| (name.clone(), text.as_str().into())));

@@ -7,22 +7,22 @@ use crate::raft::PeerStatus;
 
 /// The incarnation id as the 40 hexadecimal digits that Redis tools expect. It has only 32, so the
 /// first eight are repeated.
-pub fn run_id(boot: Boot) -> String {
+pub(crate) fn run_id(boot: Boot) -> String {
     let digits = format!("{boot:032x}");
     format!("{digits}{}", &digits[..8])
 }
 
 /// Another member as ROLE and INFO replication list it.
-pub struct Replica<'a> {
-    pub id: MemberId,
-    pub host: &'a str,
-    pub port: u16,
-    pub match_index: u64,
-    pub is_joining: bool,
+pub(crate) struct Replica<'a> {
+    pub(crate) id: MemberId,
+    pub(crate) host: &'a str,
+    pub(crate) port: u16,
+    pub(crate) match_index: u64,
+    pub(crate) is_joining: bool,
 }
 
 /// The members that this node replicates to and can reach; empty unless it is the leader.
-pub fn replicas(raft: &RaftReport) -> Vec<Replica<'_>> {
+pub(crate) fn replicas(raft: &RaftReport) -> Vec<Replica<'_>> {
     let Some(status) = &raft.status else { return Vec::new() };
     let replica = |peer: &PeerStatus| {
         let member = status.configuration.member(peer.id)?;
@@ -35,6 +35,6 @@ pub fn replicas(raft: &RaftReport) -> Vec<Replica<'_>> {
 }
 
 /// The replication state of a member. Only the leader has it.
-pub fn peer_of(raft: &RaftReport, id: MemberId) -> Option<&PeerStatus> {
+pub(crate) fn peer_of(raft: &RaftReport, id: MemberId) -> Option<&PeerStatus> {
     raft.status.as_ref()?.peers.iter().find(|peer| peer.id == id)
 }

@@ -15,29 +15,29 @@ use crate::sys::allocator::live_bytes;
 /// As in Redis, the used memory is what `maxmemory` is compared with. Here that is only keys and
 /// values, so it is the same on all nodes.
 #[derive(Clone, Copy, Debug)]
-pub struct Usage {
-    pub used: u64,
-    pub used_peak: u64,
-    pub process: process::Memory,
+pub(crate) struct Usage {
+    pub(crate) used: u64,
+    pub(crate) used_peak: u64,
+    pub(crate) process: process::Memory,
 }
 
 impl Usage {
-    pub fn of(engine: &EngineReport, view: &NodeView<'_>) -> Self {
+    pub(crate) fn of(engine: &EngineReport, view: &NodeView<'_>) -> Self {
         let used_peak = view.shared.apply.data_bytes_peak.load(Relaxed).max(engine.memory) as u64;
         Self { used: engine.memory as u64, used_peak, process: process::memory() }
     }
 
     /// Counts at least 1 MiB as used, as an empty Redis does, so that the ratio stays readable.
-    pub fn fragmentation_ratio(&self) -> f64 {
+    pub(crate) fn fragmentation_ratio(&self) -> f64 {
         self.process.resident as f64 / self.used.max(1 << 20) as f64
     }
 
-    pub fn fragmentation_bytes(&self) -> i64 {
+    pub(crate) fn fragmentation_bytes(&self) -> i64 {
         self.process.resident as i64 - self.used as i64
     }
 }
 
-pub fn fields(sources: &Sources<'_>) -> Fields {
+pub(crate) fn fields(sources: &Sources<'_>) -> Fields {
     let settings = sources.view.settings;
     let usage = Usage::of(sources.engine, sources.view);
     let Usage { used, used_peak, process: memory } = usage;

@@ -24,18 +24,18 @@ mod view;
 use std::cell::OnceCell;
 
 pub(crate) use self::members::replicas;
-pub use self::members::run_id;
+pub(crate) use self::members::run_id;
 pub(crate) use self::memory::{Usage, human};
-pub use self::raft::{has_quorum, raft_info};
-pub use self::statistics::counted;
-pub use self::value::{Fields, Value};
-pub use self::view::NodeView;
-pub use crate::base::address::host_and_port;
+pub(crate) use self::raft::{has_quorum, raft_info};
+pub(crate) use self::statistics::counted;
+pub(crate) use self::value::{Fields, Value};
+pub(crate) use self::view::NodeView;
+pub(crate) use crate::base::address::host_and_port;
 use crate::node::overview::{FIELD_BYTES, Info};
 use crate::node::shared::stats::counts::Counted;
 use crate::node::shared::stats::report::{EngineReport, RaftReport};
 
-pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The data from which sections are built.
 struct Sources<'a> {
@@ -103,11 +103,11 @@ pub(crate) fn shows_commands(names: &[impl AsRef<str>]) -> bool {
 }
 
 /// The title and fields of each requested section.
-pub struct Sections(pub Vec<(&'static str, Fields)>);
+pub(crate) struct Sections(pub(crate) Vec<(&'static str, Fields)>);
 
 impl Sections {
     /// `names` are the arguments of INFO, in lower case.
-    pub fn of(
+    pub(crate) fn of(
         names: &[impl AsRef<str>],
         raft: &RaftReport,
         engine: &EngineReport,
@@ -131,7 +131,7 @@ impl Sections {
         Self(built)
     }
 
-    pub fn get(&self, name: &str) -> Option<&Value> {
+    pub(crate) fn get(&self, name: &str) -> Option<&Value> {
         let mut fields = self.0.iter().flat_map(|(_, fields)| fields);
         fields.find(|(field, _)| field == name).map(|(_, value)| value)
     }
@@ -143,7 +143,7 @@ impl Sections {
         })
     }
 
-    pub fn to_text(&self) -> String {
+    pub(crate) fn to_text(&self) -> String {
         // One check of the whole text is much cheaper than one for each field.
         let text = self.render(|_, _| {});
         let lines = self.0.iter().map(|(_, fields)| 2 + fields.len()).sum::<usize>();
@@ -216,16 +216,6 @@ fn escape_from(text: &mut String, start: usize) {
             _ => text.push(c),
         }
     }
-}
-
-/// The reply to INFO.
-pub fn text(
-    sections: &[String],
-    raft: &RaftReport,
-    engine: &EngineReport,
-    view: &NodeView<'_>,
-) -> String {
-    Sections::of(sections, raft, engine, view).to_text()
 }
 
 #[test]

@@ -5,7 +5,7 @@ use super::{Fields, NodeView, Value};
 use crate::node::shared::stats::prefixes::{Row, Totals};
 
 /// Asking for the section keeps the search going, provided that the user may see key names.
-pub fn section(is_visible: bool, view: &NodeView<'_>) -> (&'static str, Fields) {
+pub(crate) fn section(is_visible: bool, view: &NodeView<'_>) -> (&'static str, Fields) {
     let fields = match is_visible.then(|| view.shared.observed.sampling.keys.request()) {
         None => fields![("prefixes_state", "hidden")],
         Some(None) => fields![("prefixes_state", "searching")],

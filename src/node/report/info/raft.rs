@@ -14,7 +14,7 @@ use crate::numbers::MemberId;
 use crate::raft::types::Member;
 use crate::raft::{ProgressState, RoleKind, Status};
 
-pub fn fields(&Sources { raft, engine, view, .. }: &Sources<'_>) -> Fields {
+pub(crate) fn fields(&Sources { raft, engine, view, .. }: &Sources<'_>) -> Fields {
     let version = fields![("raft_version", VERSION)];
     let groups = [
         version,
@@ -29,7 +29,7 @@ pub fn fields(&Sources { raft, engine, view, .. }: &Sources<'_>) -> Fields {
 }
 
 /// The reply to RAFT.INFO: the fields of INFO raft, in sections and without the `raft_` prefix.
-pub fn raft_info(raft: &RaftReport, engine: &EngineReport, view: &NodeView<'_>) -> String {
+pub(crate) fn raft_info(raft: &RaftReport, engine: &EngineReport, view: &NodeView<'_>) -> String {
     let mut sections = Sections(vec![
         ("RedisRaft", fields![("redisraft_version", VERSION)]),
         ("Raft", general(raft, engine, view)),
@@ -123,7 +123,7 @@ fn readiness(raft: &RaftReport, engine: &EngineReport, state: NodeState) -> Fiel
 /// Whether a majority of the voters is reachable. A leader must have heard from a majority within
 /// an election timeout. Any other member only has to know a leader, because a leader without a
 /// quorum steps down.
-pub fn has_quorum(status: &Status, view: &NodeView<'_>) -> bool {
+pub(crate) fn has_quorum(status: &Status, view: &NodeView<'_>) -> bool {
     if status.role != RoleKind::Leader {
         return status.leader_id.is_some();
     }

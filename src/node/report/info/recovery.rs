@@ -11,7 +11,7 @@ use crate::node::shared::stats::report::{LostSlot, RaftReport};
 use crate::numbers::Boot;
 
 /// A healthy node reports only the first of these fields.
-pub fn fields(raft: &RaftReport, shared: &Shared) -> Fields {
+pub(crate) fn fields(raft: &RaftReport, shared: &Shared) -> Fields {
     let survived = shared.raft.survived_losses.load(Ordering::Relaxed);
     let mut all = fields![("raft_majority_losses_survived", survived)];
     if let Some(waiting) = &raft.waiting {
@@ -27,7 +27,7 @@ pub fn fields(raft: &RaftReport, shared: &Shared) -> Fields {
 }
 
 /// Empty unless a request has crashed nodes.
-pub fn quarantine(quarantine: &Quarantine) -> impl Iterator<Item = (String, Value)> {
+pub(crate) fn quarantine(quarantine: &Quarantine) -> impl Iterator<Item = (String, Value)> {
     let paused = quarantine.pauses_writes.then(|| ("raft_writes_paused".to_owned(), true.into()));
     let requests = (1..).zip(&quarantine.requests).map(|(number, request)| {
         // Clients split a record at these two characters.

@@ -12,7 +12,7 @@ use crate::raft::types::Member;
 /// Tools look for a master to find a node that accepts writes, so every such node reports `master`,
 /// even a follower. Only the leader lists replicas. A node that is cut off from its leader cannot
 /// serve clients, so it reports `slave`, which load balancers skip.
-pub fn fields(&Sources { raft, engine, view, .. }: &Sources<'_>) -> Fields {
+pub(crate) fn fields(&Sources { raft, engine, view, .. }: &Sources<'_>) -> Fields {
     let replicas = replicas(raft);
     let status = raft.status.as_ref();
     let commit_index = status.map_or(0, |status| status.commit_index.0);

@@ -19,7 +19,7 @@ const LRU_CLOCK_BITS: u32 = 24;
 static EXECUTABLE: LazyLock<String> =
     LazyLock::new(|| std::env::current_exe().unwrap_or_default().display().to_string());
 
-pub fn fields(sources: &Sources<'_>) -> Fields {
+pub(crate) fn fields(sources: &Sources<'_>) -> Fields {
     let NodeView { shared, settings, unix_ms, .. } = sources.view;
     let uptime = shared.started.elapsed().as_secs();
     fields![
@@ -58,7 +58,7 @@ pub fn fields(sources: &Sources<'_>) -> Fields {
     ]
 }
 
-pub fn clients(sources: &Sources<'_>) -> Fields {
+pub(crate) fn clients(sources: &Sources<'_>) -> Fields {
     let (shared, engine) = (sources.view.shared, sources.engine);
     fields![
         ("connected_clients", shared.clients.connected.load(Relaxed)),
@@ -76,7 +76,7 @@ pub fn clients(sources: &Sources<'_>) -> Fields {
 }
 
 /// Only `mayfly backup` saves anything. Clients wait for `loading:0`.
-pub fn persistence(sources: &Sources<'_>) -> Fields {
+pub(crate) fn persistence(sources: &Sources<'_>) -> Fields {
     let history = sources.engine.history;
     let last_save_ms =
         if history.saves > 0 { history.saved_ms } else { sources.view.shared.started_unix_ms };
@@ -134,7 +134,7 @@ pub fn persistence(sources: &Sources<'_>) -> Fields {
     all
 }
 
-pub fn cpu(sources: &Sources<'_>) -> Fields {
+pub(crate) fn cpu(sources: &Sources<'_>) -> Fields {
     let (cpu, thread) = (process::cpu_seconds(), sources.engine.thread_cpu);
     let seconds = [
         ("used_cpu_sys", cpu.system),
@@ -148,7 +148,7 @@ pub fn cpu(sources: &Sources<'_>) -> Fields {
     seconds.map(|(name, seconds)| (name.to_owned(), Value::float(seconds, 6))).into()
 }
 
-pub fn cluster(sources: &Sources<'_>) -> Fields {
+pub(crate) fn cluster(sources: &Sources<'_>) -> Fields {
     fields![("cluster_enabled", u8::from(mode::is_of_cluster(sources.view)))]
 }
 

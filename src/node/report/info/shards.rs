@@ -17,7 +17,7 @@ use crate::shard::{ByteSet, Dispute, JobId, Outcome, Phase, Record, Shard, SlotS
 /// Not a valid name of a shard.
 const NO_SHARDS: &str = "(none)";
 
-pub fn fields(Sources { view, .. }: &Sources<'_>) -> Fields {
+pub(crate) fn fields(Sources { view, .. }: &Sources<'_>) -> Fields {
     let shared = view.shared;
     let option = shared.bus.options.as_ref().map_or("", |options| options.name.as_str());
     let seeds = Vec::from_iter(shared.bus.seeds()).join(" ");

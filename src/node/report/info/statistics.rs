@@ -16,7 +16,7 @@ use crate::node::shared::stats::counts::{Counted, add_histograms};
 use crate::node::shared::stats::report::{DatabaseReport, EngineReport};
 
 /// The combined counts of the engine and all net roles.
-pub fn counted(engine: &EngineReport, view: &NodeView<'_>) -> Counted {
+pub(crate) fn counted(engine: &EngineReport, view: &NodeView<'_>) -> Counted {
     with_engine(view.shared.observed.counts(), engine)
 }
 
@@ -39,7 +39,7 @@ fn with_engine(mut counted: Counted, engine: &EngineReport) -> Counted {
 
 impl Counted {
     /// The histograms of all commands that were timed.
-    pub fn timed(&self) -> impl Iterator<Item = (String, &Histogram)> {
+    pub(crate) fn timed(&self) -> impl Iterator<Item = (String, &Histogram)> {
         let timed = self.histograms.iter().enumerate();
         timed.filter_map(|(slot, one)| Some((stat_name(slot), one.as_deref()?)))
     }

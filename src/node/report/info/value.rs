@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// The fields of a section, or the parts of a record, in output order.
-pub type Fields = Vec<(String, Value)>;
+pub(crate) type Fields = Vec<(String, Value)>;
 
 /// Builds [`Fields`] from `(name, value)` pairs whose values have different types.
 macro_rules! fields {
@@ -14,7 +14,7 @@ macro_rules! fields {
 pub(super) use fields;
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Value {
+pub(crate) enum Value {
     /// Wide enough for both `u64` and `i64`.
     Integer(i128),
     Float {
@@ -41,7 +41,7 @@ impl Value {
     }
 
     /// The value as an integer or float, with 1 or 0 for a flag. `None` for text and records.
-    pub fn as_number(&self) -> Option<Self> {
+    pub(crate) fn as_number(&self) -> Option<Self> {
         match self {
             Self::Integer(_) | Self::Float { .. } => Some(self.clone()),
             Self::Flag(is_set) | Self::Link(is_set) => Some(u8::from(*is_set).into()),
@@ -50,7 +50,7 @@ impl Value {
     }
 
     /// The named part of a record.
-    pub fn part(&self, name: &str) -> Option<&Self> {
+    pub(crate) fn part(&self, name: &str) -> Option<&Self> {
         let Self::Record(parts) = self else { return None };
         parts.iter().find(|(part, _)| part == name).map(|(_, value)| value)
     }

@@ -7,14 +7,14 @@ use crate::node::shared::settings::SharedSettings;
 use crate::numbers::Millis;
 
 /// What a command can read besides its session.
-pub struct NodeView<'a> {
-    pub shared: &'a Shared,
-    pub settings: &'a SharedSettings,
+pub(crate) struct NodeView<'a> {
+    pub(crate) shared: &'a Shared,
+    pub(crate) settings: &'a SharedSettings,
     /// The ACL users that commands are currently checked against.
-    pub users: &'a Acl,
+    pub(crate) users: &'a Acl,
     /// Milliseconds on the monotonic clock.
-    pub now_ms: Millis,
-    pub unix_ms: Millis,
+    pub(crate) now_ms: Millis,
+    pub(crate) unix_ms: Millis,
 }
 
 impl NodeView<'_> {

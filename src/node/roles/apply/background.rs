@@ -31,13 +31,13 @@ use crate::node::shared::settings::{Live, SharedSettings};
 use crate::snapshot::WriteProgress;
 
 pub(super) struct Background {
-    pub snapshot: Option<SnapshotBuilder>,
-    pub periodic: PeriodicSnapshot,
-    pub digests: Digests,
-    pub migration: Migration,
+    pub(crate) snapshot: Option<SnapshotBuilder>,
+    pub(crate) periodic: PeriodicSnapshot,
+    pub(crate) digests: Digests,
+    pub(crate) migration: Migration,
     /// The Redis replicas of this node.
-    pub replicas: Feeds,
-    pub pace: Pace,
+    pub(crate) replicas: Feeds,
+    pub(crate) pace: Pace,
     settings: Live,
     charge: Charge,
     /// A job may have progress to publish, or has just ended.
@@ -45,7 +45,7 @@ pub(super) struct Background {
 }
 
 impl Background {
-    pub fn new(settings: Arc<SharedSettings>, shared: &Shared) -> Self {
+    pub(crate) fn new(settings: Arc<SharedSettings>, shared: &Shared) -> Self {
         let ledger = &shared.ledger;
         let settings = Live::new(settings);
         let mut replicas = Feeds::new(settings.client_output_buffer_limit.replica);
@@ -66,7 +66,7 @@ impl Background {
     }
 
     #[inline]
-    pub fn has_work(&self) -> bool {
+    pub(crate) fn has_work(&self) -> bool {
         self.periodic.is_due || self.has_requested_work()
     }
 
@@ -80,16 +80,16 @@ impl Background {
 
     /// Runs a piece if one is due even under load. Returns whether it did.
     #[inline]
-    pub fn work_if_due(&mut self, machine: &mut StateMachine, outbox: &Outbox) -> bool {
+    pub(crate) fn work_if_due(&mut self, machine: &mut StateMachine, outbox: &Outbox) -> bool {
         self.has_work() && self.pace.is_due(Instant::now()) && self.work(machine, outbox)
     }
 
     /// Runs a piece on an idle core if the pace allows it. Returns whether it did.
-    pub fn work_while_idle(&mut self, machine: &mut StateMachine, outbox: &Outbox) -> bool {
+    pub(crate) fn work_while_idle(&mut self, machine: &mut StateMachine, outbox: &Outbox) -> bool {
         self.has_work() && self.pace.allows_idle(Instant::now()) && self.work(machine, outbox)
     }
 
-    pub fn on_snapshot_order(
+    pub(crate) fn on_snapshot_order(
         &mut self,
         machine: &mut StateMachine,
         outbox: &Outbox,
@@ -111,7 +111,7 @@ impl Background {
     }
 
     /// Stops the running job, if any. A digest starts over later.
-    pub fn interrupt(&mut self, keyspace: &mut Keyspace) {
+    pub(crate) fn interrupt(&mut self, keyspace: &mut Keyspace) {
         self.snapshot = None;
         self.replicas.end_snapshot(keyspace, "a snapshot for a cluster member takes priority");
         if self.migration.is_copying() {
@@ -124,7 +124,7 @@ impl Background {
 
     /// Updates the charge, and aborts the jobs that hold more than the node can afford.
     #[inline]
-    pub fn enforce_limits(&mut self, keyspace: &mut Keyspace, outbox: &Outbox) {
+    pub(crate) fn enforce_limits(&mut self, keyspace: &mut Keyspace, outbox: &Outbox) {
         let backlogs = self.migration.buffered_bytes() + self.replicas.buffered_bytes();
         self.charge.set(keyspace.displaced_bytes() + backlogs);
         if self.is_active || self.charge.bytes() > 0 || keyspace.is_walk_aborted() {
@@ -178,7 +178,7 @@ impl Background {
 
     /// Sends the latest changes to the Redis replicas.
     #[cold]
-    pub fn feed_replicas(&mut self, engine: &mut Engine, shared: &Shared) {
+    pub(crate) fn feed_replicas(&mut self, engine: &mut Engine, shared: &Shared) {
         self.settings.refresh();
         self.replicas.limit = self.settings.client_output_buffer_limit.replica;
         self.replicas.modules = self.settings.replica_modules;

@@ -26,15 +26,15 @@ pub(super) struct LocalBlockedClients {
     /// Per net role: replies to unblocked clients that are not sent yet.
     replies: Vec<Vec<(Connection, Served)>>,
     /// Elements popped by entries up to this index may be delivered.
-    pub settled_index: Index,
+    pub(crate) settled_index: Index,
     /// The members with blocked clients, as last reported to the raft role.
     reported_members: Vec<MemberId>,
     /// The size of the collected replies that have yet to be paced.
-    pub unpaced_bytes: usize,
+    pub(crate) unpaced_bytes: usize,
 }
 
 impl LocalBlockedClients {
-    pub fn new(net_count: usize) -> Self {
+    pub(crate) fn new(net_count: usize) -> Self {
         Self {
             clients: HashMap::new(),
             replies: (0..net_count).map(|_| Vec::new()).collect(),
@@ -44,13 +44,18 @@ impl LocalBlockedClients {
         }
     }
 
-    pub fn insert(&mut self, session: SessionId, client: ClientHandle, command: Option<Notable>) {
+    pub(crate) fn insert(
+        &mut self,
+        session: SessionId,
+        client: ClientHandle,
+        command: Option<Notable>,
+    ) {
         self.clients.insert(session, (client, command));
     }
 
     /// Collects the engine's replies to unblocked clients, to be sent at the end of the run. On the
     /// leader, also tells the raft role which other members have had a client unblocked.
-    pub fn collect_replies(&mut self, engine: &mut Engine, outbox: &Outbox) {
+    pub(crate) fn collect_replies(&mut self, engine: &mut Engine, outbox: &Outbox) {
         let status = &outbox.shared.raft;
         let mut reported = None;
         let retry_nanos = engine.take_retry_nanos();
@@ -86,7 +91,7 @@ impl LocalBlockedClients {
     }
 
     /// Sends all collected replies, except those with unsettled elements.
-    pub fn send_replies(&mut self, outbox: &Outbox) {
+    pub(crate) fn send_replies(&mut self, outbox: &Outbox) {
         let settled = self.settled_index.0;
         let is_held = |served: &Served| match served.end {
             WaitEnd::Elements { index, .. } => index > settled,
@@ -107,7 +112,7 @@ impl LocalBlockedClients {
     }
 
     /// Tells the raft role which members have blocked clients, if that has changed.
-    pub fn report_members(&mut self, engine: &Engine, outbox: &Outbox) {
+    pub(crate) fn report_members(&mut self, engine: &Engine, outbox: &Outbox) {
         let members = || engine.waiting().members();
         if !members().eq(self.reported_members.iter().copied()) {
             self.reported_members = members().collect();
@@ -117,7 +122,7 @@ impl LocalBlockedClients {
 
     /// After a snapshot: requeues elements that skipped entries popped for local clients, and
     /// cancels held replies whose elements were requeued in the meantime.
-    pub fn requeue_skipped(&mut self, engine: &Engine, outbox: &Outbox) {
+    pub(crate) fn requeue_skipped(&mut self, engine: &Engine, outbox: &Outbox) {
         let handovers = &engine.waiting().handovers;
         let mut skipped: Vec<Vec<Undelivered>> = outbox.nets.iter().map(|_| Vec::new()).collect();
         for (session, (client, _)) in &self.clients {
@@ -141,7 +146,7 @@ impl LocalBlockedClients {
     }
 
     /// Sends an error to the local clients that the engine no longer lists as blocked.
-    pub fn fail_forgotten(&mut self, engine: &Engine, outbox: &Outbox, text: &str) {
+    pub(crate) fn fail_forgotten(&mut self, engine: &Engine, outbox: &Outbox, text: &str) {
         self.clients.retain(|session, (client, _)| {
             let is_blocked = engine.waiting().is_waiting(*session);
             if !is_blocked {
@@ -155,7 +160,7 @@ impl LocalBlockedClients {
 
     /// Sends an error to all local blocked clients, including those with unsettled elements. For a
     /// node that will get no more entries.
-    pub fn fail_all(&mut self, outbox: &Outbox, text: &str) {
+    pub(crate) fn fail_all(&mut self, outbox: &Outbox, text: &str) {
         for (session, (client, _)) in self.clients.drain() {
             let served = Served { session, end: error(text) };
             self.replies[usize::from(client.stream)].push((client.connection, served));

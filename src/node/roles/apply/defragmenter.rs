@@ -90,7 +90,7 @@ impl Setback {
 }
 
 impl Defragmenter {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             resident: ResidentMemory::of_this_process(),
             trimmer: Trimmer::default(),
@@ -103,7 +103,7 @@ impl Defragmenter {
 
     /// Measures, and runs a slice, if either is due. Returns whether it ran a slice.
     #[inline]
-    pub fn work_if_due(
+    pub(crate) fn work_if_due(
         &mut self,
         machine: &mut StateMachine,
         settings: &DefragSettings,

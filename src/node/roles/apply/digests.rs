@@ -20,23 +20,28 @@ pub(super) struct Digests {
 }
 
 impl Digests {
-    pub fn request(&mut self, client: ClientHandle, protocol: Protocol) {
+    pub(crate) fn request(&mut self, client: ClientHandle, protocol: Protocol) {
         self.requests.push_back((client, protocol));
     }
 
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.requests.is_empty()
     }
 
     /// Discards the partial digest. Its request starts over later.
-    pub fn interrupt(&mut self) {
+    pub(crate) fn interrupt(&mut self) {
         self.running = None;
     }
 
     /// Hashes one piece, and replies if it was the last. `spare_bytes` limits copy-on-write.
     /// Precondition: there is a request.
-    pub fn hash_piece(&mut self, machine: &mut StateMachine, outbox: &Outbox, spare_bytes: usize) {
+    pub(crate) fn hash_piece(
+        &mut self,
+        machine: &mut StateMachine,
+        outbox: &Outbox,
+        spare_bytes: usize,
+    ) {
         let (index, digest) = self.running.get_or_insert_with(|| {
             machine.engine.keyspace.begin_walk();
             machine.engine.keyspace.limit_walk(spare_bytes);
@@ -63,7 +68,7 @@ impl Digests {
     }
 
     /// Fails the running request, because clients change the data much faster than it is hashed.
-    pub fn abort(&mut self, keyspace: &mut Keyspace, outbox: &Outbox) {
+    pub(crate) fn abort(&mut self, keyspace: &mut Keyspace, outbox: &Outbox) {
         if self.running.is_some() {
             keyspace.end_walk();
             let text = "ERR digest aborted: the data is changing too fast; retry with fewer writes";

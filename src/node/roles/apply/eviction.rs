@@ -23,17 +23,17 @@ pub(super) struct Eviction {
 }
 
 impl Eviction {
-    pub fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         Self { victims: Victims::default(), random: Random::new(seed), is_in_flight: false }
     }
 
     /// The proposal was applied or aborted.
-    pub fn on_proposal_ended(&mut self) {
+    pub(crate) fn on_proposal_ended(&mut self) {
         self.is_in_flight = false;
     }
 
     #[inline]
-    pub fn propose_if_needed(&mut self, machine: &StateMachine, outbox: &Outbox) {
+    pub(crate) fn propose_if_needed(&mut self, machine: &StateMachine, outbox: &Outbox) {
         let keyspace = &machine.engine.keyspace;
         if (keyspace.is_over_target() || keyspace.has_database_limits())
             && !machine.engine.import().is_active()

@@ -39,25 +39,25 @@ const UNPACED_BYTES: usize = 4 << 10;
 const UNGRANTED_BYTES_MAX: usize = 1 << 20;
 
 pub(super) struct Execution<'a> {
-    pub engine: &'a mut Engine,
-    pub reply: Reply,
-    pub segments: Vec<Segment>,
+    pub(crate) engine: &'a mut Engine,
+    pub(crate) reply: Reply,
+    pub(crate) segments: Vec<Segment>,
     /// Seeded by the entry, so that all nodes draw the same numbers.
     random: Random,
     now_ms: Millis,
     /// Clients whose last command has blocked, with that command.
-    pub blocked: Vec<(SessionId, Connection, Option<Notable>)>,
+    pub(crate) blocked: Vec<(SessionId, Connection, Option<Notable>)>,
     /// Commands that were slow or had large replies.
-    pub notable: Vec<(Connection, Notable)>,
+    pub(crate) notable: Vec<(Connection, Notable)>,
     /// Commands that scripts were denied.
-    pub denials: Vec<(Connection, ScriptDenial)>,
+    pub(crate) denials: Vec<(Connection, ScriptDenial)>,
     /// For MONITOR: the client of each script in the engine's log.
-    pub script_clients: Vec<Connection>,
-    pub client_nanos: Vec<(Connection, u64)>,
+    pub(crate) script_clients: Vec<Connection>,
+    pub(crate) client_nanos: Vec<(Connection, u64)>,
     /// Deferred reads.
-    pub undone: Vec<Undone>,
+    pub(crate) undone: Vec<Undone>,
     /// The clients whose deferred reads need this much memory.
-    pub parked: Vec<(Connection, usize)>,
+    pub(crate) parked: Vec<(Connection, usize)>,
     /// Per client: the reply bytes and nanoseconds so far of reads that could have been deferred.
     owed: HashMap<Connection, (usize, u64)>,
     /// The size of the replies at which the current part ends.
@@ -76,17 +76,17 @@ pub(super) struct Remaining<'a> {
 
 impl<'a> Remaining<'a> {
     #[inline]
-    pub fn all(pass: &'a Pending, writes: Option<Commands<'a>>) -> Self {
+    pub(crate) fn all(pass: &'a Pending, writes: Option<Commands<'a>>) -> Self {
         let (writes, reads) = (writes.map(Prefetched::new), Prefetched::new(pass.reads.commands()));
         Self { begun: None, steps: pass.steps.iter(), writes, reads, canned: &pass.canned }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.begun.is_none() && self.steps.len() == 0
     }
 
     #[cold]
-    pub fn can_all_be_parked(&self, pass: &Pending) -> bool {
+    pub(crate) fn can_all_be_parked(&self, pass: &Pending) -> bool {
         (0..self.steps.len() + usize::from(self.begun.is_some())).all(|later| may_park(pass, later))
     }
 }
@@ -104,7 +104,7 @@ fn may_park(pass: &Pending, later: usize) -> bool {
 
 impl<'a> Execution<'a> {
     #[inline]
-    pub fn new(
+    pub(crate) fn new(
         engine: &'a mut Engine,
         pending: &mut Pending,
         random: Random,
@@ -141,7 +141,7 @@ impl<'a> Execution<'a> {
 
     /// Runs commands until none is left or their replies should be sent. Returns the size of the
     /// large replies that could not have been parked.
-    pub fn run_part(
+    pub(crate) fn run_part(
         &mut self,
         pending: &Pending,
         Remaining { begun, steps, writes, reads, canned }: &mut Remaining<'_>,
@@ -235,7 +235,7 @@ impl<'a> Execution<'a> {
 
     /// The replies to the last part, without deferred reads or published messages.
     #[inline]
-    pub fn take_replies(&mut self, mut pending: Pending) -> Box<Replies> {
+    pub(crate) fn take_replies(&mut self, mut pending: Pending) -> Box<Replies> {
         pending.client_nanos = std::mem::take(&mut self.client_nanos);
         Box::new(Replies {
             given_up: false,

@@ -46,17 +46,17 @@ struct ProcessTime {
 
 impl Hotkeys {
     #[inline]
-    pub fn set_now(&mut self, now: Now, log_ms: Millis) {
+    pub(crate) fn set_now(&mut self, now: Now, log_ms: Millis) {
         (self.monotonic_ms, self.log_ms) = (now.monotonic_ms, log_ms);
     }
 
-    pub fn request(&mut self, client: (ClientHandle, Protocol), members: Vec<MemberId>) {
+    pub(crate) fn request(&mut self, client: (ClientHandle, Protocol), members: Vec<MemberId>) {
         self.queued.push(client);
         self.members = members;
     }
 
     #[inline]
-    pub fn turn(&mut self, machine: &mut StateMachine, outbox: &Outbox) {
+    pub(crate) fn turn(&mut self, machine: &mut StateMachine, outbox: &Outbox) {
         let is_asked = self.round.is_some() || !self.queued.is_empty();
         if is_asked || machine.engine.hotkeys().0.is_some() {
             self.advance(machine, outbox);

@@ -16,7 +16,7 @@ use crate::raft::types::{Entry, EntryBody};
 #[derive(Default)]
 pub(super) struct LeaseCheck {
     /// With the span of the lease clock in which it is valid.
-    pub lease: Option<(Lease, Range<Millis>)>,
+    pub(crate) lease: Option<(Lease, Range<Millis>)>,
     writes: PendingWrites,
     /// Uncommitted entries. They are added to `writes` only if a read comes before they commit.
     unindexed: VecDeque<Entry>,
@@ -24,7 +24,12 @@ pub(super) struct LeaseCheck {
 
 impl LeaseCheck {
     /// Learns of the entries that may be committed without this node's knowledge.
-    pub fn add_pending(&mut self, machine: &StateMachine, pending: Vec<Entry>, is_new_term: bool) {
+    pub(crate) fn add_pending(
+        &mut self,
+        machine: &StateMachine,
+        pending: Vec<Entry>,
+        is_new_term: bool,
+    ) {
         if is_new_term {
             (self.writes, self.unindexed) = Default::default();
         }
@@ -34,7 +39,7 @@ impl LeaseCheck {
 
     /// The time at which the reads of the pass may run now, if they have the same results as after
     /// those entries. Precondition: all entries that are known to be committed are applied.
-    pub fn covers(&mut self, machine: &StateMachine, pass: &Pending) -> Option<Millis> {
+    pub(crate) fn covers(&mut self, machine: &StateMachine, pass: &Pending) -> Option<Millis> {
         let clock_ms = lease_clock_ms();
         let (lease, valid_ms) = self.lease.clone().filter(|it| it.1.contains(&clock_ms))?;
         if lease.through > machine.applied_index() {
@@ -47,7 +52,7 @@ impl LeaseCheck {
     }
 
     /// Ends the lease. The pending entries are indexed and freed, since a later lease needs them.
-    pub fn end(&mut self, machine: &StateMachine) {
+    pub(crate) fn end(&mut self, machine: &StateMachine) {
         self.lease = None;
         self.index_entries(machine);
     }

@@ -32,8 +32,8 @@ enum State {
 #[derive(Default)]
 pub(super) struct MemoryGate {
     /// Committed entries that are not applied yet. They share their payloads with the log.
-    pub waiting: VecDeque<Committed>,
-    pub now_ms: Millis,
+    pub(crate) waiting: VecDeque<Committed>,
+    pub(crate) now_ms: Millis,
     /// While memory is exhausted: the lasting bytes when that began.
     baseline: Option<u64>,
     /// While the gate is closed: when the queued passes began to wait.
@@ -43,7 +43,7 @@ pub(super) struct MemoryGate {
 impl MemoryGate {
     /// The next entry, if there is one and the node can afford it.
     #[inline]
-    pub fn pop(&mut self, shared: &Shared) -> Option<Committed> {
+    pub(crate) fn pop(&mut self, shared: &Shared) -> Option<Committed> {
         let is_exhausted = shared.ledger.stage_with(0) >= Stage::Exhausted;
         if (is_exhausted || self.baseline.is_some()) && !self.check(shared) {
             return None;
@@ -53,19 +53,19 @@ impl MemoryGate {
 
     /// Lifts the restriction once memory is free, since no entry may come to do that.
     #[inline]
-    pub fn refresh(&mut self, shared: &Shared) {
+    pub(crate) fn refresh(&mut self, shared: &Shared) {
         if shared.apply.only_deletes.load(Relaxed) && !self.is_closed() {
             self.check(shared);
         }
     }
 
     #[inline]
-    pub fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.closed_ms.is_some()
     }
 
     /// Returns true each time that the gate has been closed for another `timeout_ms`.
-    pub fn has_timed_out(&mut self, timeout_ms: Millis) -> bool {
+    pub(crate) fn has_timed_out(&mut self, timeout_ms: Millis) -> bool {
         let is_due = self.closed_ms.is_some_and(|since_ms| self.now_ms >= since_ms + timeout_ms);
         if is_due {
             self.closed_ms = Some(self.now_ms);

@@ -31,30 +31,30 @@ struct Running {
 
 impl Migration {
     #[inline]
-    pub fn is_active(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         self.running.is_some()
     }
 
     /// Whether some keys or locks have not been queued yet.
     #[inline]
-    pub fn has_keys_left(&self) -> bool {
+    pub(crate) fn has_keys_left(&self) -> bool {
         self.running.as_ref().is_some_and(|running| running.sender.has_locks_left())
     }
 
     /// Whether the migration is using the snapshot iterator.
-    pub fn is_copying(&self) -> bool {
+    pub(crate) fn is_copying(&self) -> bool {
         self.running.as_ref().is_some_and(|running| running.sender.is_copying())
     }
 
     /// The size of the data and the changes that have yet to be sent.
     #[inline]
-    pub fn buffered_bytes(&self) -> usize {
+    pub(crate) fn buffered_bytes(&self) -> usize {
         let backlog = self.running.as_ref().map(|running| &running.feed.backlog);
         backlog.map_or(0, |it| it.queued.load(Relaxed) + it.recorded.load(Relaxed))
     }
 
     /// The progress by which writers are paced, from the start of the copy until the handover.
-    pub fn transfer(&self, keyspace: &Keyspace, in_flight: usize) -> Option<Transfer> {
+    pub(crate) fn transfer(&self, keyspace: &Keyspace, in_flight: usize) -> Option<Transfer> {
         let Running { sender, feed, produced_bytes, is_draining } = self.running.as_deref()?;
         let (queued, recorded) =
             (feed.backlog.queued.load(Relaxed), feed.backlog.recorded.load(Relaxed));
@@ -71,7 +71,7 @@ impl Migration {
         })
     }
 
-    pub fn begin(&mut self, engine: &mut Engine, feed: Feed, outbox: &Outbox) {
+    pub(crate) fn begin(&mut self, engine: &mut Engine, feed: Feed, outbox: &Outbox) {
         let clock = outbox.shared.sharding.target_clock();
         self.end(&mut engine.keyspace, None);
         let job = engine.sharding.shard().and_then(|shard| shard.sending());
@@ -83,7 +83,7 @@ impl Migration {
 
     /// Queues the next keys. Returns whether it did any work. Precondition: nothing else is using
     /// the snapshot iterator.
-    pub fn copy_piece(&mut self, engine: &mut Engine, spare_bytes: usize) -> bool {
+    pub(crate) fn copy_piece(&mut self, engine: &mut Engine, spare_bytes: usize) -> bool {
         let Some(running) = self.running.as_mut().filter(|it| it.room() > 0) else { return false };
         let bytes_max = MIGRATION_BUFFER_BYTES_MAX.min(spare_bytes / BUFFER_SHARE);
         let copied = match running.sender.is_following() {
@@ -104,7 +104,7 @@ impl Migration {
 
     /// Queues the changes of the last entries, and follows the stage of the job.
     #[cold]
-    pub fn turn(&mut self, engine: &mut Engine) {
+    pub(crate) fn turn(&mut self, engine: &mut Engine) {
         let Some(running) = &mut self.running else { return };
         let job = engine.sharding.shard().and_then(|shard| shard.sending());
         running.is_draining = engine.sharding.shard().is_some_and(|it| it.draining().is_some());
@@ -125,7 +125,7 @@ impl Migration {
         self.end(&mut engine.keyspace, last);
     }
 
-    pub fn fail(&mut self, keyspace: &mut Keyspace, reason: &str) {
+    pub(crate) fn fail(&mut self, keyspace: &mut Keyspace, reason: &str) {
         self.end(keyspace, Some(Item::Failed(reason.to_owned())));
     }
 

@@ -64,8 +64,9 @@ use self::outbox::Outbox;
 use self::pass_queue::Verdict;
 use self::responder::Responder;
 use self::snapshot_loader::SnapshotLoader;
+pub(crate) use self::state_machine::Outcome;
+pub use self::state_machine::StateMachine;
 use self::state_machine::Stopwatch;
-pub use self::state_machine::{Outcome, StateMachine};
 use self::usage::UsageSender;
 use crate::config::SnapshotInterval;
 use crate::engine::SharedReplies;
@@ -113,7 +114,7 @@ const TURN_NANOS: u64 = 2_000_000;
 /// shared through an `Rc`.
 const _: fn(&ApplyRole) -> &dyn Send = |role| role;
 
-pub struct ApplyRole {
+pub(crate) struct ApplyRole {
     inbox: flume::Receiver<ToApply>,
     /// The run whose remaining entries are in `gate`. Later messages wait for it.
     unfinished: Option<Box<Run>>,
@@ -144,7 +145,7 @@ pub struct ApplyRole {
 }
 
 impl ApplyRole {
-    pub fn new(
+    pub(crate) fn new(
         inbox: flume::Receiver<ToApply>,
         nets: Vec<Mailbox<ToNet>>,
         raft: Mailbox<ToRaft>,
@@ -204,14 +205,14 @@ impl ApplyRole {
     }
 
     /// Registers `pass` to be called periodically while a script or an entry occupies this thread.
-    pub fn during_long_scripts(&self, pass: impl FnMut() + 'static) {
+    pub(crate) fn during_long_scripts(&self, pass: impl FnMut() + 'static) {
         let settings = Live::new(Arc::clone(&self.outbox.settings));
         long_script::oversee(Arc::clone(&self.shared), settings, pass);
     }
 
     /// Sets the time. LRU and LFU record the log's clock, never this machine's: their clock cannot
     /// go back, and snapshots would spread a wrong one.
-    pub fn set_now(&mut self, now: Now) {
+    pub(crate) fn set_now(&mut self, now: Now) {
         let log_ms = self.shared.raft.log_ms.load(Relaxed);
         self.machine.engine.keyspace.move_usage_clock(log_ms);
         if std::mem::replace(&mut self.gate.now_ms, now.monotonic_ms) != now.monotonic_ms {
@@ -263,7 +264,7 @@ impl ApplyRole {
     }
 
     /// Handles queued messages for a limited time. Returns whether there was any work.
-    pub fn turn(&mut self) -> bool {
+    pub(crate) fn turn(&mut self) -> bool {
         let _scope = panics::Scope::unwinding();
         self.settings.refresh();
         self.machine.engine.runtime.set_evaluator(self.settings.script_evaluator);
@@ -351,13 +352,13 @@ impl ApplyRole {
     }
 
     /// Does a slice of defragmentation if one is due. Returns whether it did.
-    pub fn defragment(&mut self, now: Now) -> bool {
+    pub(crate) fn defragment(&mut self, now: Now) -> bool {
         let Self { machine, defragmenter, settings, shared, .. } = self;
         defragmenter.work_if_due(machine, &settings.defrag, shared, now.monotonic_ms)
     }
 
     /// Does one piece of background work on an idle core. Returns whether there was any.
-    pub fn use_idle_time(&mut self) -> bool {
+    pub(crate) fn use_idle_time(&mut self) -> bool {
         self.free_some() || self.background.work_while_idle(&mut self.machine, &self.outbox)
     }
 

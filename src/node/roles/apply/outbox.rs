@@ -21,11 +21,11 @@ use crate::numbers::{Index, MemberId};
 
 pub(super) struct Outbox {
     /// Indexed by [`crate::numbers::Stream`].
-    pub nets: Vec<Mailbox<ToNet>>,
-    pub raft: Mailbox<ToRaft>,
-    pub shared: Arc<Shared>,
-    pub settings: Arc<SharedSettings>,
-    pub migrations: Option<Duties>,
+    pub(crate) nets: Vec<Mailbox<ToNet>>,
+    pub(crate) raft: Mailbox<ToRaft>,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) settings: Arc<SharedSettings>,
+    pub(crate) migrations: Option<Duties>,
     /// The user table that the net roles last received.
     users: Arc<Acl>,
     password_guard: PasswordGuard,
@@ -36,7 +36,7 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
-    pub fn new(
+    pub(crate) fn new(
         nets: Vec<Mailbox<ToNet>>,
         raft: Mailbox<ToRaft>,
         shared: Arc<Shared>,
@@ -57,12 +57,12 @@ impl Outbox {
         }
     }
 
-    pub fn net_of(&self, client: ClientHandle) -> &Mailbox<ToNet> {
+    pub(crate) fn net_of(&self, client: ClientHandle) -> &Mailbox<ToNet> {
         &self.nets[usize::from(client.stream)]
     }
 
     /// Replies to a command that is not part of a pass.
-    pub fn answer(&self, client: ClientHandle, reply: Reply) {
+    pub(crate) fn answer(&self, client: ClientHandle, reply: Reply) {
         let (connection, reply) = (client.connection, reply.buffer);
         self.net_of(client).send(ToNet::Answer { connection, reply });
     }
@@ -71,7 +71,7 @@ impl Outbox {
     /// changed it. Changes from other nodes wait for the end of the turn, and on a joining
     /// node of the run, because each copy lives until it is received and that node may apply many.
     #[inline]
-    pub fn publish_users(&mut self, engine: &Engine) {
+    pub(crate) fn publish_users(&mut self, engine: &Engine) {
         let acl = engine.acl();
         if !Arc::ptr_eq(&self.users, acl)
             && self.password_guard.allows(acl, &self.shared, &self.settings)
@@ -90,7 +90,7 @@ impl Outbox {
 
     /// Must precede the return of an FCALL that needs the log, or it would come back as a read.
     #[inline]
-    pub fn publish_read_only_scripts(&mut self, engine: &Engine) {
+    pub(crate) fn publish_read_only_scripts(&mut self, engine: &Engine) {
         if !self.read_only_scripts.is_same(&engine.read_only_scripts) {
             self.read_only_scripts = engine.read_only_scripts.clone();
             *self.shared.apply.read_only_scripts() = engine.read_only_scripts.clone();
@@ -100,7 +100,7 @@ impl Outbox {
 
     /// Publishes changes to the cluster-wide settings, the backup history and the shard's revision.
     #[cold]
-    pub fn publish_settings(&self, engine: &mut Engine) {
+    pub(crate) fn publish_settings(&self, engine: &mut Engine) {
         if let Some(settings) = engine.take_settings_change() {
             self.shared.apply.has_cluster_settings.store(settings.is_founded(), Release);
             self.settings.adopt(settings);
@@ -114,7 +114,7 @@ impl Outbox {
 
     /// Tells the import thread how far it is applied, and the net roles whether clients may write.
     #[cold]
-    pub fn publish_import(&mut self, engine: &mut Engine) {
+    pub(crate) fn publish_import(&mut self, engine: &mut Engine) {
         import::note_read_only(&self.shared, engine.keyspace.is_read_only());
         if let Some(state) = engine.take_import_change() {
             self.import_started |= import::adopt(&self.shared, &self.settings, state);
@@ -123,7 +123,7 @@ impl Outbox {
 
     /// Publishes the state of the shard if it has changed.
     #[cold]
-    pub fn publish_shard(&self, engine: &mut Engine) {
+    pub(crate) fn publish_shard(&self, engine: &mut Engine) {
         if engine.take_shard_change() {
             self.shared.bus.functions.store(engine.scripts.libraries.digest(), Relaxed);
             let shard = engine.sharding.shard().cloned();
@@ -146,7 +146,7 @@ impl Outbox {
 
     /// Queues the messages that the entry at `index` has published for the other shards.
     #[cold]
-    pub fn forward_published(&self, engine: &mut Engine, index: Index) {
+    pub(crate) fn forward_published(&self, engine: &mut Engine, index: Index) {
         let Shared { bus, ledger, raft, .. } = &*self.shared;
         let Outgoing { bytes, count, dropped } = engine.subscribers.forwarding.take_outgoing();
         let bytes_max = ledger.pools().shard_backlog();
@@ -160,12 +160,12 @@ impl Outbox {
 
     /// Whether the cluster has started replicating from a new source since the last call.
     #[inline]
-    pub fn take_import_started(&mut self) -> bool {
+    pub(crate) fn take_import_started(&mut self) -> bool {
         std::mem::take(&mut self.import_started)
     }
 
     #[cold]
-    pub fn publish_level(&self, level: Level) {
+    pub(crate) fn publish_level(&self, level: Level) {
         log::info!("cluster feature level is {level}; this node supports {}", Level::HIGHEST);
         // No leader should admit such a node. It must not apply entries under unknown rules.
         if let Some(text) = level.refuse_member(Level::HIGHEST) {
@@ -175,7 +175,11 @@ impl Outbox {
     }
 
     /// On the leader: proposes to stop counting the subscribers of these unreachable members.
-    pub fn drop_subscribers(&self, engine: &Engine, members: impl Iterator<Item = MemberId>) {
+    pub(crate) fn drop_subscribers(
+        &self,
+        engine: &Engine,
+        members: impl Iterator<Item = MemberId>,
+    ) {
         let members: Vec<_> = members.filter(|id| engine.directory.has_member(*id)).collect();
         if !members.is_empty() {
             self.nets[0].send(ToNet::DropSubscribers(members));
@@ -183,7 +187,7 @@ impl Outbox {
     }
 
     /// On the leader: proposes to disregard an unreachable member's pressure and reservations.
-    pub fn withdraw_pressure(&self, engine: &Engine, member: MemberId) {
+    pub(crate) fn withdraw_pressure(&self, engine: &Engine, member: MemberId) {
         let report = engine.keyspace.ceiling().reports().get(&member);
         if report.is_some_and(|it| it.is_short) || engine.keyspace.reservations().has_member(member)
         {
@@ -193,7 +197,7 @@ impl Outbox {
 
     /// Lets followers apply the entries that this node has survived. The store and the load pair
     /// with the opposite order in the raft role, so that no wake-up is lost.
-    pub fn publish_survival(&self, applied_index: Index) {
+    pub(crate) fn publish_survival(&self, applied_index: Index) {
         self.shared.apply.survived_index.store(applied_index.0, SeqCst);
         let is_awaited = &self.shared.raft.is_survival_awaited;
         if is_awaited.load(SeqCst) {
@@ -202,7 +206,7 @@ impl Outbox {
         }
     }
 
-    pub fn publish_status(&mut self, machine: &StateMachine) {
+    pub(crate) fn publish_status(&mut self, machine: &StateMachine) {
         let (index, users) = (machine.applied_index(), machine.engine.acl());
         self.password_guard.on_applied(index, users, &self.shared, &self.settings);
         let (status, keyspace) = (&self.shared.apply, &machine.engine.keyspace);

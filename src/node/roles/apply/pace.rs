@@ -27,7 +27,7 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let now = Instant::now();
         Self {
             next_piece_at: now,
@@ -39,7 +39,7 @@ impl Pace {
     }
 
     /// Records that messages were handled from `start` to `end`.
-    pub fn record_busy(&mut self, start: Instant, end: Instant) {
+    pub(crate) fn record_busy(&mut self, start: Instant, end: Instant) {
         self.busy += end - start;
         let elapsed = end - self.window_began;
         if elapsed >= PACE_WINDOW {
@@ -49,17 +49,17 @@ impl Pace {
         }
     }
 
-    pub fn record_piece(&mut self, start: Instant, end: Instant) {
+    pub(crate) fn record_piece(&mut self, start: Instant, end: Instant) {
         let took = end - start;
         self.next_piece_at = end + took * (SNAPSHOT_TIME_SHARE - 1);
         self.idle_piece_at = end + took * (SNAPSHOT_TIME_SHARE / 2 - 1);
     }
 
-    pub fn is_due(&self, now: Instant) -> bool {
+    pub(crate) fn is_due(&self, now: Instant) -> bool {
         now >= self.next_piece_at
     }
 
-    pub fn allows_idle(&self, now: Instant) -> bool {
+    pub(crate) fn allows_idle(&self, now: Instant) -> bool {
         // Without messages nothing updates `is_loaded`.
         !self.is_loaded || now >= self.idle_piece_at || now - self.window_began > 2 * PACE_WINDOW
     }

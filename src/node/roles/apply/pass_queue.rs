@@ -27,7 +27,7 @@ pub(super) enum Verdict {
 }
 
 impl Verdict {
-    pub const UNKNOWN: Self = Self::Aborted(GiveUpReason::OutcomeUnknown);
+    pub(crate) const UNKNOWN: Self = Self::Aborted(GiveUpReason::OutcomeUnknown);
 }
 
 /// How to answer a pass that has no committed entry.
@@ -41,13 +41,13 @@ pub(super) enum Action {
 }
 
 impl PassQueue {
-    pub fn push(&mut self, pass: Pending) {
+    pub(crate) fn push(&mut self, pass: Pending) {
         self.0.push_back(Queued { pass, verdict: Verdict::Undecided });
     }
 
     /// Ignores an unknown ticket: reads that ran ahead of a later entry are already answered.
     /// An abort is final, since a read index may still arrive for a read that was overtaken.
-    pub fn decide(&mut self, ticket: Ticket, verdict: Verdict) {
+    pub(crate) fn decide(&mut self, ticket: Ticket, verdict: Verdict) {
         if let Some(position) = self.position_unless_aborted(ticket) {
             self.0[position].verdict = verdict;
         }
@@ -57,7 +57,7 @@ impl PassQueue {
     /// without waiting for its turn: they could otherwise see it. `may_overtake` tells that from
     /// the write's verdict.
     #[cold]
-    pub fn abort_overtaken_reads(&mut self, may_overtake: impl Fn(Verdict) -> bool) {
+    pub(crate) fn abort_overtaken_reads(&mut self, may_overtake: impl Fn(Verdict) -> bool) {
         let mut writers = HashSet::new();
         for Queued { pass, verdict } in self.0.iter_mut().rev() {
             let clients = |source| {
@@ -75,12 +75,12 @@ impl PassQueue {
 
     /// Aborts the passes that wait for an entry or a read index.
     #[cold]
-    pub fn abort_all(&mut self) {
+    pub(crate) fn abort_all(&mut self) {
         let waiting = self.0.iter_mut().filter(|queued| queued.pass.wants != Wants::Turn);
         waiting.for_each(|queued| queued.verdict = Verdict::UNKNOWN);
     }
 
-    pub fn get(&self, ticket: Ticket) -> Option<&Pending> {
+    pub(crate) fn get(&self, ticket: Ticket) -> Option<&Pending> {
         self.position(ticket).map(|position| &self.0[position].pass)
     }
 
@@ -93,7 +93,7 @@ impl PassQueue {
     }
 
     /// Lowers all read indexes to at most `limit`.
-    pub fn cap_read_indexes(&mut self, limit: Index) {
+    pub(crate) fn cap_read_indexes(&mut self, limit: Index) {
         for queued in &mut self.0 {
             if let Verdict::Readable { index, .. } = &mut queued.verdict {
                 *index = limit.min(*index);
@@ -103,7 +103,7 @@ impl PassQueue {
 
     /// The first pass, if it can be answered without an entry.
     #[inline]
-    pub fn pop_ready(&mut self, applied_index: Index) -> Option<(Pending, Action)> {
+    pub(crate) fn pop_ready(&mut self, applied_index: Index) -> Option<(Pending, Action)> {
         let first = self.0.front()?;
         let action = match (first.verdict, first.pass.wants) {
             (Verdict::Aborted(reason), _) => Action::Abort(reason),
@@ -121,7 +121,7 @@ impl PassQueue {
     /// Its reads need no read index: that entry was appended after they arrived, so the state just
     /// before it includes every write that was acknowledged before they started.
     #[inline]
-    pub fn pop_before(&mut self, committed: Ticket) -> Option<(Pending, Action)> {
+    pub(crate) fn pop_before(&mut self, committed: Ticket) -> Option<(Pending, Action)> {
         let first = self.0.front().filter(|first| first.pass.ticket < committed)?;
         let action = match first.verdict {
             Verdict::Aborted(reason) => Action::Abort(reason),
@@ -136,7 +136,7 @@ impl PassQueue {
 
     /// The pass whose entry is being applied.
     #[inline]
-    pub fn pop_committed(&mut self, ticket: Ticket) -> Pending {
+    pub(crate) fn pop_committed(&mut self, ticket: Ticket) -> Pending {
         let first = self.0.pop_front();
         let pass = first.expect("invariant: a pass arrives before its entry").pass;
         assert_eq!(pass.ticket, ticket, "all earlier passes are answered");

@@ -25,14 +25,19 @@ pub(super) enum PasswordGuard {
 
 impl PasswordGuard {
     /// Whether the node may adopt `users`.
-    pub fn allows(&mut self, users: &Acl, shared: &Shared, settings: &SharedSettings) -> bool {
+    pub(crate) fn allows(
+        &mut self,
+        users: &Acl,
+        shared: &Shared,
+        settings: &SharedSettings,
+    ) -> bool {
         self.decide(users, shared, settings);
         matches!(self, Self::Undecided | Self::Off) || !users.default_user().admits_anyone()
     }
 
     /// Stops the node if it has caught up, and may still not adopt `users`.
     #[inline]
-    pub fn on_applied(
+    pub(crate) fn on_applied(
         &mut self,
         index: Index,
         users: &Acl,

@@ -30,7 +30,7 @@ const ATTEMPTS_MAX: u32 = 3;
 
 #[derive(Default)]
 pub(super) struct PeriodicSnapshot {
-    pub is_due: bool,
+    pub(crate) is_due: bool,
     writer: Option<Box<Writer>>,
     now_ms: Millis,
     /// When the last attempt ended, or the node began to serve.
@@ -46,7 +46,7 @@ pub(super) struct PeriodicSnapshot {
 }
 
 impl PeriodicSnapshot {
-    pub fn set_now(&mut self, interval: SnapshotInterval, shared: &Shared, now_ms: Millis) {
+    pub(crate) fn set_now(&mut self, interval: SnapshotInterval, shared: &Shared, now_ms: Millis) {
         self.now_ms = now_ms;
         if shared.state().refusal().is_some() {
             self.ended_ms = now_ms;
@@ -64,26 +64,26 @@ impl PeriodicSnapshot {
         self.is_due = self.writer.is_some() || now_ms >= due_ms;
     }
 
-    pub fn record_piece(&mut self, took: Duration) {
+    pub(crate) fn record_piece(&mut self, took: Duration) {
         self.rested = self.rested.max(Duration::from_millis(self.now_ms)) + took * TIME_SHARE;
     }
 
     /// Frees the snapshot iterator. The next attempt replaces the draft.
-    pub fn interrupt(&mut self, keyspace: &mut Keyspace) {
+    pub(crate) fn interrupt(&mut self, keyspace: &mut Keyspace) {
         if self.writer.take().is_some() {
             keyspace.end_walk();
         }
     }
 
     /// Skips a snapshot whose copy-on-write data does not fit.
-    pub fn abort(&mut self, keyspace: &mut Keyspace, shared: &Shared) {
+    pub(crate) fn abort(&mut self, keyspace: &mut Keyspace, shared: &Shared) {
         if self.writer.is_some() {
             self.end(keyspace, &mut shared.kept_snapshot.lock());
         }
     }
 
     /// Returns whether it did any work. `spare_bytes` limits copy-on-write.
-    pub fn write_piece(
+    pub(crate) fn write_piece(
         &mut self,
         machine: &mut StateMachine,
         shared: &Shared,

@@ -30,7 +30,7 @@ pub(super) struct PushMessages {
 }
 
 impl PushMessages {
-    pub fn new(net_count: usize, ledger: &Arc<Ledger>) -> Self {
+    pub(crate) fn new(net_count: usize, ledger: &Arc<Ledger>) -> Self {
         let backlog = (0..net_count).map(|_| Arc::default()).collect();
         let (pools, charge) = (ledger.pools(), ledger.charge(Pool::Clients));
         Self { backlog, backed_up_bytes: pools.pushes() / 4, pools, charge }
@@ -38,7 +38,7 @@ impl PushMessages {
 
     /// Updates the charge. If memory is exhausted, this invalidates tracked keys.
     #[inline]
-    pub fn account(&mut self, engine: &mut Engine, outbox: &Outbox) {
+    pub(crate) fn account(&mut self, engine: &mut Engine, outbox: &Outbox) {
         let mut bytes = outbox.shared.observed.monitoring.queued_bytes();
         bytes += self.backlog.iter().map(|it| it.load(Ordering::Relaxed)).sum::<usize>();
         if engine.tracking.is_active() {
@@ -50,14 +50,14 @@ impl PushMessages {
     }
 
     #[inline]
-    pub fn send_published(&self, engine: &mut Engine, outbox: &Outbox) {
+    pub(crate) fn send_published(&self, engine: &mut Engine, outbox: &Outbox) {
         if engine.subscribers.has_published() {
             (0..self.backlog.len()).for_each(|net| self.send_published_to(engine, outbox, net));
         }
     }
 
     #[inline]
-    pub fn send_published_if_large(&self, engine: &mut Engine, outbox: &Outbox) {
+    pub(crate) fn send_published_if_large(&self, engine: &mut Engine, outbox: &Outbox) {
         let subscribers = &engine.subscribers;
         if subscribers.has_published() && subscribers.published_bytes_max() > PUBLISHED_SEND_BYTES {
             self.send_published(engine, outbox);
@@ -65,7 +65,7 @@ impl PushMessages {
     }
 
     #[inline]
-    pub fn send_published_to(&self, engine: &mut Engine, outbox: &Outbox, net: usize) {
+    pub(crate) fn send_published_to(&self, engine: &mut Engine, outbox: &Outbox, net: usize) {
         if let Some(published) = self.take_published(engine, net) {
             outbox.nets[net].send(ToNet::Published(published));
         }
@@ -73,14 +73,14 @@ impl PushMessages {
 
     /// Whether the next entry must wait until a net role has caught up.
     #[inline]
-    pub fn is_backed_up(&self) -> bool {
+    pub(crate) fn is_backed_up(&self) -> bool {
         self.backlog.iter().any(|it| it.load(Ordering::Relaxed) > self.backed_up_bytes)
     }
 
     /// If one entry has published more than the queue holds, the messages are dropped. The net role
     /// then disconnects its subscribers, so that they notice the gap.
     #[inline]
-    pub fn take_published(
+    pub(crate) fn take_published(
         &self,
         engine: &mut Engine,
         net: usize,
@@ -98,7 +98,7 @@ impl PushMessages {
 
     /// Empties the engine's inbox.
     #[cold]
-    pub fn send_inbox(&self, engine: &mut Engine, outbox: &Outbox) {
+    pub(crate) fn send_inbox(&self, engine: &mut Engine, outbox: &Outbox) {
         static OVERFLOW: Once = Once::new();
         for (from, message) in engine.inbox.messages.drain(..) {
             let (bytes, message) = (message.len(), Arc::<[u8]>::from(message));
@@ -124,7 +124,7 @@ impl PushMessages {
     }
 
     #[cold]
-    pub fn send_invalidations(&self, engine: &mut Engine, outbox: &Outbox) {
+    pub(crate) fn send_invalidations(&self, engine: &mut Engine, outbox: &Outbox) {
         let mut by_net: Vec<Invalidations> = self.backlog.iter().map(|_| Vec::new()).collect();
         for (client, invalidation) in engine.tracking.take_invalidations() {
             let receiver = invalidation.target.unwrap_or(client);

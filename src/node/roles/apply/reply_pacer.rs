@@ -38,25 +38,25 @@ pub(super) struct ReplyPacer {
 impl ReplyPacer {
     /// Counts the replies of a part. The result must reach the net role together with them.
     #[inline]
-    pub fn count(&mut self, bytes: usize, shared: &Shared) -> Option<Queued<()>> {
+    pub(crate) fn count(&mut self, bytes: usize, shared: &Shared) -> Option<Queued<()>> {
         self.uncounted_bytes += bytes;
         let undelivered = &shared.net.pressure.undelivered_bytes;
         (self.uncounted_bytes >= SMALL_OUTPUT_BYTES)
             .then(|| Queued::new((), std::mem::take(&mut self.uncounted_bytes), undelivered))
     }
 
-    pub fn count_forced(&mut self, bytes: usize) {
+    pub(crate) fn count_forced(&mut self, bytes: usize) {
         self.forced_bytes += bytes;
     }
 
     #[inline]
-    pub fn is_due(&self) -> bool {
+    pub(crate) fn is_due(&self) -> bool {
         self.forced_bytes >= SMALL_OUTPUT_BYTES
     }
 
     /// Returns when the next part may be built.
     #[cold]
-    pub fn wait(&mut self, shared: &Shared) {
+    pub(crate) fn wait(&mut self, shared: &Shared) {
         self.forced_bytes = 0;
         let is_granted = |Shared { net, ledger, .. }: &Shared| {
             // The net role may copy the replies that it has yet to see.

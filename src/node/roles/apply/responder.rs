@@ -27,22 +27,22 @@ use crate::raft::{GiveUpReason, GivenUp};
 
 pub(super) struct Responder {
     /// One per net role.
-    pub queues: Vec<PassQueue>,
-    pub blocked: LocalBlockedClients,
-    pub pushes: PushMessages,
+    pub(crate) queues: Vec<PassQueue>,
+    pub(crate) blocked: LocalBlockedClients,
+    pub(crate) pushes: PushMessages,
     /// False while the keys are discarded. Reads that do not wait for the snapshot then fail.
-    pub has_state: bool,
+    pub(crate) has_state: bool,
     /// For random reads such as RANDOMKEY, on which nodes need not agree.
     read_random: Random,
     /// Cleared by [`Responder::take_eviction_ended`].
     eviction_ended: bool,
     /// A RAFT.COMPRESS of this node was applied or aborted. Its proposer clears this.
-    pub compression_ended: bool,
+    pub(crate) compression_ended: bool,
     pacer: ReplyPacer,
 }
 
 impl Responder {
-    pub fn new(net_count: usize, seed: u64, ledger: &Arc<Ledger>) -> Self {
+    pub(crate) fn new(net_count: usize, seed: u64, ledger: &Arc<Ledger>) -> Self {
         Self {
             queues: (0..net_count).map(|_| PassQueue::default()).collect(),
             blocked: LocalBlockedClients::new(net_count),
@@ -55,7 +55,12 @@ impl Responder {
         }
     }
 
-    pub fn enqueue(&mut self, machine: &mut StateMachine, outbox: &mut Outbox, pass: Pending) {
+    pub(crate) fn enqueue(
+        &mut self,
+        machine: &mut StateMachine,
+        outbox: &mut Outbox,
+        pass: Pending,
+    ) {
         let net = usize::from(pass.stream);
         self.queues[net].push(pass);
         self.answer_ready_of(machine, outbox, net);
@@ -66,7 +71,7 @@ impl Responder {
     /// Marks passes as aborted. If such a write commits after all, it is applied like another
     /// node's.
     #[cold]
-    pub fn on_aborted(&mut self, given_up: Vec<GivenUp>) {
+    pub(crate) fn on_aborted(&mut self, given_up: Vec<GivenUp>) {
         for GivenUp { stream, ticket, reason } in given_up {
             self.queues[usize::from(stream)].decide(ticket, Verdict::Aborted(reason));
         }
@@ -77,18 +82,18 @@ impl Responder {
 
     /// Answers all queued passes, with errors where they would have to wait.
     #[cold]
-    pub fn abort_all(&mut self, machine: &mut StateMachine, outbox: &mut Outbox) {
+    pub(crate) fn abort_all(&mut self, machine: &mut StateMachine, outbox: &mut Outbox) {
         self.queues.iter_mut().for_each(PassQueue::abort_all);
         self.answer_ready(machine, outbox);
     }
 
     /// Answers the passes of each net role, up to its first undecided one.
-    pub fn answer_ready(&mut self, machine: &mut StateMachine, outbox: &mut Outbox) {
+    pub(crate) fn answer_ready(&mut self, machine: &mut StateMachine, outbox: &mut Outbox) {
         (0..self.queues.len()).for_each(|net| self.answer_ready_of(machine, outbox, net));
     }
 
     /// Takes a pass that has bypassed the raft role. `at_ms` is `None` unless the lease covers it.
-    pub fn enqueue_leased(
+    pub(crate) fn enqueue_leased(
         &mut self,
         machine: &mut StateMachine,
         outbox: &mut Outbox,
@@ -114,7 +119,7 @@ impl Responder {
     }
 
     /// Answers all passes that precede `ticket`, whose entry is about to be applied.
-    pub fn answer_before(
+    pub(crate) fn answer_before(
         &mut self,
         engine: &mut Engine,
         outbox: &mut Outbox,
@@ -126,7 +131,7 @@ impl Responder {
     }
 
     /// Runs an entry that this node proposed, together with the reads of its pass.
-    pub fn run_entry(
+    pub(crate) fn run_entry(
         &mut self,
         engine: &mut Engine,
         outbox: &mut Outbox,
@@ -144,7 +149,7 @@ impl Responder {
 
     /// Runs a command on this node alone, bypassing the log. It does not change the state, unless a
     /// test wants this node to diverge (RAFT.DEBUG DIVERGE).
-    pub fn run_local(
+    pub(crate) fn run_local(
         &mut self,
         engine: &mut Engine,
         protocol: Protocol,
@@ -163,13 +168,13 @@ impl Responder {
 
     /// Whether an eviction proposal was applied or aborted since the last call.
     #[inline]
-    pub fn take_eviction_ended(&mut self) -> bool {
+    pub(crate) fn take_eviction_ended(&mut self) -> bool {
         std::mem::take(&mut self.eviction_ended)
     }
 
     /// Makes the producers of all nodes wait while the replies to unblocked clients fill memory.
     #[inline]
-    pub fn pace_unblocked(&mut self, outbox: &Outbox) {
+    pub(crate) fn pace_unblocked(&mut self, outbox: &Outbox) {
         if self.blocked.unpaced_bytes >= SMALL_OUTPUT_BYTES {
             self.pacer.count_forced(std::mem::take(&mut self.blocked.unpaced_bytes));
             self.pacer.wait(&outbox.shared);
@@ -178,19 +183,19 @@ impl Responder {
 
     /// Sends all pending pub/sub messages and invalidations.
     #[inline]
-    pub fn send_pushes(&mut self, engine: &mut Engine, outbox: &Outbox) {
+    pub(crate) fn send_pushes(&mut self, engine: &mut Engine, outbox: &Outbox) {
         self.pushes.send_published(engine, outbox);
         self.send_invalidations(engine, outbox);
     }
 
     /// Sends pub/sub messages before the end of the run if many have accumulated.
     #[inline]
-    pub fn send_published_if_large(&self, engine: &mut Engine, outbox: &Outbox) {
+    pub(crate) fn send_published_if_large(&self, engine: &mut Engine, outbox: &Outbox) {
         self.pushes.send_published_if_large(engine, outbox);
     }
 
     #[inline]
-    pub fn send_invalidations(&mut self, engine: &mut Engine, outbox: &Outbox) {
+    pub(crate) fn send_invalidations(&mut self, engine: &mut Engine, outbox: &Outbox) {
         if engine.tracking.has_invalidations() {
             // The replies to unblocked clients were read before these changes.
             self.blocked.send_replies(outbox);
@@ -330,7 +335,7 @@ fn send_script_calls(execution: &mut Execution<'_>, outbox: &Outbox, net: usize)
     let mut clients = std::mem::take(&mut execution.script_clients);
     if all.are_lost {
         clients.dedup();
-        let report_loss = |it| outbox.nets[net].send(ToNet::ScriptLinesOf(it, Vec::new()));
+        let report_loss = |it| outbox.nets[net].send(ToNet::ScriptLines(it, Vec::new()));
         return clients.into_iter().for_each(report_loss);
     }
     let lines_of = |script: usize| {

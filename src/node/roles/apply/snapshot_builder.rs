@@ -14,9 +14,9 @@ use crate::snapshot::{WriteProgress, Writer};
 
 pub(super) struct SnapshotBuilder {
     /// Identifies the snapshot in messages to and from the raft role.
-    pub number: u64,
+    pub(crate) number: u64,
     /// How many bytes may be written in total.
-    pub granted_bytes: u64,
+    pub(crate) granted_bytes: u64,
     written_bytes: u64,
     writer: Writer,
     last_index: Index,
@@ -24,7 +24,7 @@ pub(super) struct SnapshotBuilder {
 }
 
 impl SnapshotBuilder {
-    pub fn begin(machine: &mut StateMachine, outbox: &Outbox, number: u64) -> Self {
+    pub(crate) fn begin(machine: &mut StateMachine, outbox: &Outbox, number: u64) -> Self {
         let last_index = machine.applied_index();
         let builder = Self {
             number,
@@ -39,7 +39,11 @@ impl SnapshotBuilder {
     }
 
     /// Writes one piece and sends the finished chunks. Returns `None` if the grant is used up.
-    pub fn write_piece(&mut self, engine: &mut Engine, outbox: &Outbox) -> Option<WriteProgress> {
+    pub(crate) fn write_piece(
+        &mut self,
+        engine: &mut Engine,
+        outbox: &Outbox,
+    ) -> Option<WriteProgress> {
         if self.written_bytes >= self.granted_bytes {
             return None;
         }
@@ -63,7 +67,7 @@ impl SnapshotBuilder {
     }
 
     /// Reports that clients have changed more data than the node can preserve.
-    pub fn abort(self, outbox: &Outbox) {
+    pub(crate) fn abort(self, outbox: &Outbox) {
         log::warn!(
             "aborting snapshot at index {}: not enough memory to copy the values that clients are \
              changing; it will be retried. If this repeats, pause writes to the largest keys or \

@@ -43,7 +43,7 @@ struct Overflow {
 }
 
 impl SnapshotLoader {
-    pub fn begin(&mut self, transfer: u64, ledger: &Arc<Ledger>) {
+    pub(crate) fn begin(&mut self, transfer: u64, ledger: &Arc<Ledger>) {
         let (pools, charge) = (ledger.pools(), ledger.charge(Pool::Replication));
         let (reader, started) = (Reader::default(), Instant::now());
         let reading =
@@ -52,7 +52,7 @@ impl SnapshotLoader {
     }
 
     /// Reads the next chunk. Returns `None` for a late chunk of a transfer that has already failed.
-    pub fn read(
+    pub(crate) fn read(
         &mut self,
         transfer: u64,
         chunk: &Payload,
@@ -78,7 +78,7 @@ impl SnapshotLoader {
         }))
     }
 
-    pub fn progress(&self) -> Option<SnapshotLoad> {
+    pub(crate) fn progress(&self) -> Option<SnapshotLoad> {
         let Self::Reading(_, reading) = self else { return None };
         // A large value has no footprint until its last chunk.
         let bytes = reading.bytes.max(reading.reader.footprint() as u64);
@@ -86,7 +86,7 @@ impl SnapshotLoader {
     }
 
     /// Precondition: [`SnapshotLoader::read`] has reported this transfer as complete.
-    pub fn take(&mut self, transfer: u64) -> Loaded {
+    pub(crate) fn take(&mut self, transfer: u64) -> Loaded {
         let Self::Complete(number, loaded) = std::mem::take(self) else {
             unreachable!("invariant: only a complete snapshot is installed")
         };

@@ -165,8 +165,8 @@ impl StateMachine {
 
 /// A nanosecond clock, and the receiver of one measurement.
 pub(super) struct Stopwatch<F> {
-    pub clock: fn() -> u64,
-    pub report: F,
+    pub(crate) clock: fn() -> u64,
+    pub(crate) report: F,
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ const IDLE_DELAY_MS: Millis = 50;
 #[derive(Default)]
 pub(super) struct UsageSender {
     /// The monotonic time.
-    pub now_ms: Millis,
+    pub(crate) now_ms: Millis,
     /// When the oldest pending report was first seen.
     since_ms: Option<Millis>,
     /// The bytes in the raft role's mailbox.
@@ -38,7 +38,7 @@ pub(super) struct UsageSender {
 impl UsageSender {
     /// Sends the pending reports if they are due. Returns whether it did.
     #[inline]
-    pub fn send_if_due(&mut self, keyspace: &mut Keyspace, raft: &Mailbox<ToRaft>) -> bool {
+    pub(crate) fn send_if_due(&mut self, keyspace: &mut Keyspace, raft: &Mailbox<ToRaft>) -> bool {
         let delay_ms = match keyspace.usage_reports().len() {
             0 => return false,
             1..BUSY_LEN => IDLE_DELAY_MS,

@@ -26,36 +26,36 @@ use crate::node::shared::status::state::NodeState;
 
 /// A core without its apply role. That role is kept outside, because a long script runs passes of
 /// the other roles while it holds the apply role.
-pub struct Core {
-    pub ring: OwnedRing,
-    pub clock: Clock,
+pub(crate) struct Core {
+    pub(crate) ring: OwnedRing,
+    pub(crate) clock: Clock,
     /// When the latest pass had received its events.
-    pub now: Now,
+    pub(crate) now: Now,
     pub(crate) stalls: StallMeter,
     pub(super) schedule: Schedule,
     /// The core has its own CPU and receives work from other cores, so it polls briefly before it
     /// sleeps.
-    pub looks_around: bool,
-    pub shared: Arc<Shared>,
-    pub net: Option<NetRole>,
-    pub raft: Option<RaftRole>,
+    pub(crate) looks_around: bool,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) net: Option<NetRole>,
+    pub(crate) raft: Option<RaftRole>,
     /// The last value of
     /// [`memory_returns`](crate::node::shared::status::RaftStatus::memory_returns) that this core
     /// has acted on.
-    pub memory_returns: u64,
+    pub(crate) memory_returns: u64,
     /// The client port; empty on all cores but one.
-    pub client_listeners: Vec<Listener>,
+    pub(crate) client_listeners: Vec<Listener>,
     /// The Sentinel port; on the same core as the client port.
-    pub sentinel_listeners: Vec<Listener>,
+    pub(crate) sentinel_listeners: Vec<Listener>,
     /// The cluster port; on the raft role's core.
-    pub peer_listeners: Vec<Listener>,
+    pub(crate) peer_listeners: Vec<Listener>,
 }
 
 impl Core {
     /// Runs until the process exits. Nothing here awaits: the core sleeps in its own ring until an
     /// event, a doorbell or the next tick. Parking in glommio instead would cost about a dozen
     /// system calls.
-    pub fn run(self, mut apply: Option<ApplyRole>) {
+    pub(crate) fn run(self, mut apply: Option<ApplyRole>) {
         let (may_spin, mut spinner) = (self.looks_around, Spinner::default());
         let core = self.share_with(apply.as_ref());
         loop {

@@ -1,6 +1,6 @@
 //! Starts one thread per core, each with its own ring and the roles that the layout gives it.
 
-pub mod event_loop;
+pub(crate) mod event_loop;
 mod schedule;
 mod spin;
 #[cfg(test)]
@@ -35,15 +35,15 @@ const AMPLE_LOCKED_BYTES: u64 = 2 << 20;
 /// Everything that a core is built from.
 #[derive(Clone)]
 pub(crate) struct Plan {
-    pub shared: Arc<Shared>,
-    pub settings: Arc<SharedSettings>,
-    pub clock: Clock,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) settings: Arc<SharedSettings>,
+    pub(crate) clock: Clock,
     start: Start,
     layout: Arc<Layout>,
 }
 
 impl Plan {
-    pub fn new(
+    pub(crate) fn new(
         config: &NodeConfig,
         layout: Layout,
         interface: Interface,
@@ -100,7 +100,7 @@ struct Starting {
 
 impl Cores {
     /// Starts the threads of all cores and waits until each has its ring. If one fails, all exit.
-    pub fn start(plan: &Plan) -> Result<Self, NodeError> {
+    pub(crate) fn start(plan: &Plan) -> Result<Self, NodeError> {
         let mut starting = Vec::new();
         for (number, core) in plan.layout.cores.iter().enumerate() {
             starting.push(start_core(number, *core, plan.clone())?);
@@ -113,7 +113,7 @@ impl Cores {
     }
 
     /// Hands each core its mailboxes and listeners, which starts its event loop.
-    pub fn run(self, mut listeners: Listeners) -> Result<Arc<Channels>, NodeError> {
+    pub(crate) fn run(self, mut listeners: Listeners) -> Result<Arc<Channels>, NodeError> {
         let channels = Arc::new(Channels::new(Arc::clone(&self.layout), self.doorbells));
         let handshake_workers = HandshakeWorkers::start().map_err(NodeError::Thread)?;
         for (core, starting) in self.layout.cores.iter().zip(self.starting) {

@@ -27,12 +27,12 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    pub fn new(mail: [ReadyFlag; 3]) -> Self {
+    pub(crate) fn new(mail: [ReadyFlag; 3]) -> Self {
         Self { mail, due: [true; 3], now_ms: 0, active_ms: 0, has_slept: false }
     }
 
     #[inline]
-    pub fn set_now(&mut self, now_ms: Millis) {
+    pub(crate) fn set_now(&mut self, now_ms: Millis) {
         if std::mem::replace(&mut self.now_ms, now_ms) != now_ms {
             self.due = [true; 3];
         }
@@ -40,33 +40,33 @@ impl Schedule {
 
     /// Fails if a role has mail: senders on the same core do not ring the doorbell.
     #[inline]
-    pub fn try_sleep(&mut self) -> bool {
+    pub(crate) fn try_sleep(&mut self) -> bool {
         self.has_slept = !self.mail.iter().any(ReadyFlag::is_set);
         self.has_slept
     }
 
     #[inline]
-    pub fn end_events(&mut self, has_any: bool) {
+    pub(crate) fn end_events(&mut self, has_any: bool) {
         if std::mem::take(&mut self.has_slept) && !has_any {
             self.due = [true; 3];
         }
     }
 
     #[inline]
-    pub fn on_client_event(&mut self) {
+    pub(crate) fn on_client_event(&mut self) {
         self.due[Role::Net as usize] = true;
         self.note_activity();
     }
 
     /// This is no activity, because the members of an idle cluster exchange heartbeats.
     #[inline]
-    pub fn on_peer_event(&mut self) {
+    pub(crate) fn on_peer_event(&mut self) {
         self.due[Role::Raft as usize] = true;
     }
 
     /// Whether the role must run now.
     #[inline]
-    pub fn take(&mut self, role: Role) -> bool {
+    pub(crate) fn take(&mut self, role: Role) -> bool {
         let has_mail = self.mail[role as usize].take();
         if has_mail {
             self.note_activity();
@@ -75,12 +75,12 @@ impl Schedule {
     }
 
     #[inline]
-    pub fn note_activity(&mut self) {
+    pub(crate) fn note_activity(&mut self) {
         self.active_ms = self.now_ms;
     }
 
     #[inline]
-    pub fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.now_ms >= self.active_ms + IDLE_AFTER_MS
     }
 }

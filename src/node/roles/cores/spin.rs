@@ -29,14 +29,14 @@ enum State {
 
 impl Spinner {
     #[inline]
-    pub fn on_work(&mut self) {
+    pub(crate) fn on_work(&mut self) {
         if let State::SpinningUntil(_) = std::mem::replace(&mut self.state, State::Working) {
             self.credit = CREDIT_MAX.min(self.credit + WAKE_UP_POLLS);
         }
     }
 
     /// Whether to poll again after a pass without work.
-    pub fn spins(&mut self, now: Instant) -> bool {
+    pub(crate) fn spins(&mut self, now: Instant) -> bool {
         let limit = Duration::from_micros(SPIN_MICROS);
         let (state, earned) = match self.state {
             State::Working if self.credit > 0 => (State::SpinningUntil(now + limit), -1),

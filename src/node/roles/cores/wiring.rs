@@ -32,7 +32,7 @@ impl<T> Channel<T> {
 }
 
 /// Both ends of every role's channel.
-pub struct Channels {
+pub(crate) struct Channels {
     raft: Channel<ToRaft>,
     apply: Channel<ToApply>,
     /// Indexed by net role.
@@ -51,7 +51,7 @@ pub(super) struct Wiring {
 
 impl Wiring {
     /// Takes the listeners of these roles from those of the node.
-    pub fn new(
+    pub(crate) fn new(
         roles: Roles,
         channels: &Arc<Channels>,
         all: &mut Listeners,
@@ -81,7 +81,7 @@ impl Channels {
     }
 
     /// The mailboxes of all roles, for a sender on the core `from` or on another thread.
-    pub fn mailboxes(&self, from: Option<usize>) -> Mailboxes {
+    pub(crate) fn mailboxes(&self, from: Option<usize>) -> Mailboxes {
         let nets = self.nets.iter().enumerate().map(|(number, channel)| {
             self.mailbox(channel, from, |roles| roles.net.map(usize::from) == Some(number))
         });
@@ -93,7 +93,7 @@ impl Channels {
     }
 
     /// The doorbells of the cores that run the raft and apply roles.
-    pub fn reporting_doorbells(&self) -> Vec<Doorbell> {
+    pub(crate) fn reporting_doorbells(&self) -> Vec<Doorbell> {
         let cores = self.layout.cores.iter().zip(&self.doorbells);
         let reporting = cores.filter(|(core, _)| core.roles.raft || core.roles.apply);
         reporting.map(|(_, doorbell)| doorbell.clone()).collect()

@@ -75,9 +75,9 @@ use self::memory::sealing::Sealing;
 use self::pass::{Pass, proposals};
 use self::stages::pattern_deletes::PatternDeletes;
 
-pub use self::env::Mailboxes;
+pub(crate) use self::env::Mailboxes;
 
-pub struct NetRole {
+pub(crate) struct NetRole {
     env: Env,
     inbox: flume::Receiver<ToNet>,
     /// A message whose fan-out is not complete. Later messages wait for it.
@@ -115,7 +115,7 @@ pub struct NetRole {
 }
 
 impl NetRole {
-    pub fn new(
+    pub(crate) fn new(
         stream: Stream,
         inbox: flume::Receiver<ToNet>,
         mailboxes: Mailboxes,
@@ -171,7 +171,7 @@ impl NetRole {
     }
 
     /// Runs after the ring's events have filled the pass. Returns whether there was any work.
-    pub fn turn(&mut self, ring: &mut Ring) -> bool {
+    pub(crate) fn turn(&mut self, ring: &mut Ring) -> bool {
         self.buffers.sweep_if_due(ring, &mut self.clients, self.stats.counts(), &self.env);
         if !self.reserve.is_empty() {
             self.reserve.sweep(ring, &mut self.clients, &self.env);
@@ -253,7 +253,7 @@ impl NetRole {
             || self.forwarding.as_ref().is_some_and(|it| it.has_waiting_clients())
     }
 
-    pub fn set_now(&mut self, now: Now) {
+    pub(crate) fn set_now(&mut self, now: Now) {
         self.env.now = now;
         self.env.current_until_ms = self.users.current_until_ms(&self.env);
         self.fan_out.credit.begin_pass();
@@ -324,8 +324,7 @@ impl NetRole {
             }
             ToNet::SharedReply(connection, reply) => self.write_shared(ring, connection, reply),
             ToNet::Notable(notable) => self.stats.log_notable(notable, clients, env),
-            ToNet::ScriptLines(lines) => self.on_script_lines(ring, Connection::NONE, &lines),
-            ToNet::ScriptLinesOf(client, lines) => self.on_script_lines(ring, client, &lines),
+            ToNet::ScriptLines(client, lines) => self.on_script_lines(ring, client, &lines),
             ToNet::ScriptsRan(scripts) => self.on_scripts_ran(ring, scripts),
             ToNet::ScriptDenials(denials) => self.users.log_script_denials(denials, clients, env),
             ToNet::Users(acl) => self.users.replace(ring, acl, clients, env),

@@ -23,22 +23,22 @@ use super::upstream::protocol::Mode;
 use super::*;
 
 pub(super) struct Fixture {
-    pub role: NetRole,
-    pub ring: OwnedRing,
+    pub(crate) role: NetRole,
+    pub(crate) ring: OwnedRing,
     to_raft: flume::Receiver<ToRaft>,
-    pub to_apply: flume::Receiver<ToApply>,
-    pub connection: Connection,
+    pub(crate) to_apply: flume::Receiver<ToApply>,
+    pub(crate) connection: Connection,
     /// The client's end of the connection, which is never read.
     _client: TcpStream,
 }
 
 impl Fixture {
     /// A role with one client, on a node at the highest level.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self::with(Settings::default())
     }
 
-    pub fn with(settings: Settings) -> Self {
+    pub(crate) fn with(settings: Settings) -> Self {
         Self::with_ledger(settings, Ledger::new(u64::MAX))
     }
 
@@ -73,7 +73,7 @@ impl Fixture {
         self.role.clients.get_mut(self.connection).unwrap()
     }
 
-    pub fn receive(&mut self, bytes: &[u8]) {
+    pub(crate) fn receive(&mut self, bytes: &[u8]) {
         self.role.on_received(&mut self.ring, self.connection, bytes);
     }
 }

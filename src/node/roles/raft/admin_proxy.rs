@@ -34,7 +34,7 @@ pub(super) struct Forwarded {
 
 impl Forwarded {
     /// `None` if this node must carry out the command itself.
-    pub fn of(raft: &Raft, command: &AdminCommand) -> Option<Self> {
+    pub(crate) fn of(raft: &Raft, command: &AdminCommand) -> Option<Self> {
         let command = match command {
             AdminCommand::Remove { id } => {
                 vec!["RAFT.NODE".to_owned(), "REMOVE".to_owned(), id.to_string()]
@@ -69,7 +69,7 @@ impl Forwarded {
     }
 
     /// `None` unless another member is known to lead.
-    pub fn to_leader(raft: &Raft, command: Vec<String>) -> Option<Self> {
+    pub(crate) fn to_leader(raft: &Raft, command: Vec<String>) -> Option<Self> {
         let id = raft.leader_id().filter(|id| *id != raft.id())?;
         let leader = raft.configuration().member(id)?.client_address.clone();
         Some(Self { leader, command, timeout: REPLY_TIMEOUT })
@@ -96,7 +96,13 @@ pub(super) struct Forwarder {
 
 impl Forwarder {
     /// Sends the command from a task, which also replies to the client.
-    pub fn send(&self, admin: Admin, command: Forwarded, answers: &Answers, settings: &Tunables) {
+    pub(crate) fn send(
+        &self,
+        admin: Admin,
+        command: Forwarded,
+        answers: &Answers,
+        settings: &Tunables,
+    ) {
         // Without a limit, two members that each believe the other to be the leader would forward a
         // command forever.
         if Arc::strong_count(&self.in_flight) > FORWARDED_ADMIN_MAX {

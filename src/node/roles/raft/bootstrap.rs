@@ -31,12 +31,17 @@ use crate::tls::Port;
 
 impl RaftRole {
     /// Starts to bootstrap or join a cluster. Only the first call has an effect.
-    pub fn start(&mut self, startup: Startup) {
+    pub(crate) fn start(&mut self, startup: Startup) {
         self.on_bootstrap(Event::Start(startup));
     }
 
     /// Takes a new connection to the cluster port.
-    pub fn on_peer_accepted(&mut self, ring: &mut Ring, socket: socket2::Socket, now_ms: Millis) {
+    pub(crate) fn on_peer_accepted(
+        &mut self,
+        ring: &mut Ring,
+        socket: socket2::Socket,
+        now_ms: Millis,
+    ) {
         match &mut self.member {
             Some(member) => {
                 member.links.on_accepted(ring, socket);
@@ -48,7 +53,7 @@ impl RaftRole {
         }
     }
 
-    pub fn on_peer_received(
+    pub(crate) fn on_peer_received(
         &mut self,
         ring: &mut Ring,
         connection: Connection,
@@ -67,7 +72,7 @@ impl RaftRole {
     }
 
     /// Handles a connection whose TLS handshake or peer authentication has failed.
-    pub fn on_peer_unproven(&mut self, connection: Connection, failure: &Failure) {
+    pub(crate) fn on_peer_unproven(&mut self, connection: Connection, failure: &Failure) {
         match (&mut self.member, failure) {
             (Some(member), _) => member.links.on_unproven(connection),
             (
@@ -78,7 +83,7 @@ impl RaftRole {
         }
     }
 
-    pub fn on_peer_closed(&mut self, connection: Connection, now_ms: Millis) {
+    pub(crate) fn on_peer_closed(&mut self, connection: Connection, now_ms: Millis) {
         self.inbound_peers.on_closed(connection);
         if let Some(member) = &mut self.member {
             member.links.on_closed(connection, now_ms);

@@ -16,7 +16,7 @@ use crate::raft::types::Entry;
 use crate::raft::{ProgressState, Raft, Status};
 
 /// The longest that a request is held, measured in whole milliseconds.
-pub const HELD_MS_MAX: Millis = 2;
+pub(crate) const HELD_MS_MAX: Millis = 2;
 
 /// A request of this size is sent immediately. Both limits are far below a peer's window.
 const HELD_ENTRIES_MAX: usize = 32;
@@ -32,7 +32,7 @@ const LOAD_REQUEST_BYTES_MAX: usize = 2048;
 const SERVING_MS: Millis = 100;
 
 #[derive(Default)]
-pub struct Coalescer {
+pub(crate) struct Coalescer {
     /// The members whose requests are held.
     delayed: Vec<MemberId>,
     /// At most one request per member.
@@ -46,7 +46,7 @@ pub struct Coalescer {
 
 impl Coalescer {
     /// Chooses the members whose requests are held until the next tick.
-    pub fn tick(&mut self, raft: &Raft, now_ms: Millis) {
+    pub(crate) fn tick(&mut self, raft: &Raft, now_ms: Millis) {
         self.serving.retain(|(_, heard_ms)| now_ms < heard_ms + SERVING_MS);
         if std::mem::take(&mut self.requests) < LOAD_REQUESTS_MIN {
             return self.delayed.clear();
@@ -74,7 +74,7 @@ impl Coalescer {
     }
 
     /// Notes whether a received message shows that its sender has active clients.
-    pub fn on_message(&mut self, message: &Message, now_ms: Millis) {
+    pub(crate) fn on_message(&mut self, message: &Message, now_ms: Millis) {
         if matches!(message.body, Body::Forward { .. } | Body::ReadIndexRequest { .. }) {
             self.serving.retain(|(id, _)| *id != message.from);
             self.serving.push((message.from, now_ms));
@@ -83,7 +83,12 @@ impl Coalescer {
     }
 
     /// Sends a message now, or holds it. The messages to a member keep their order.
-    pub fn offer(&mut self, mut message: Message, now_ms: Millis, mut send: impl FnMut(Message)) {
+    pub(crate) fn offer(
+        &mut self,
+        mut message: Message,
+        now_ms: Millis,
+        mut send: impl FnMut(Message),
+    ) {
         let has_entries = !entries(&message).is_empty();
         self.requests += u32::from(has_entries && bytes(&message) < LOAD_REQUEST_BYTES_MAX);
         if self.held.is_empty() {
@@ -101,14 +106,14 @@ impl Coalescer {
     }
 
     /// Sends the requests that have been held for long enough.
-    pub fn release(&mut self, now_ms: Millis, send: impl FnMut(Message)) {
+    pub(crate) fn release(&mut self, now_ms: Millis, send: impl FnMut(Message)) {
         if now_ms >= self.due_ms {
             self.held.drain(..).for_each(send);
         }
     }
 
     /// The time until the held requests are due, if there are any.
-    pub fn left_ms(&self, now_ms: Millis) -> Option<Millis> {
+    pub(crate) fn left_ms(&self, now_ms: Millis) -> Option<Millis> {
         (!self.held.is_empty()).then(|| self.due_ms.saturating_sub(now_ms))
     }
 }

@@ -17,7 +17,7 @@ pub(super) struct CommitNotifier {
 
 impl CommitNotifier {
     /// Called in each turn, after the output of consensus has advanced the commit index.
-    pub fn poll(&mut self, raft: &mut Raft, now_ms: Millis) {
+    pub(crate) fn poll(&mut self, raft: &mut Raft, now_ms: Millis) {
         if raft.commit_index() != self.commit_index {
             self.commit_index = raft.commit_index();
             self.due_ms = raft.is_leader().then_some(now_ms + QUIET_MS);
@@ -27,7 +27,7 @@ impl CommitNotifier {
     }
 
     /// The time until the pending notification, if there is one.
-    pub fn left_ms(&self, now_ms: Millis) -> Option<Millis> {
+    pub(crate) fn left_ms(&self, now_ms: Millis) -> Option<Millis> {
         self.due_ms.map(|due_ms| due_ms.saturating_sub(now_ms))
     }
 }

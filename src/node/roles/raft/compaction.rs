@@ -19,9 +19,9 @@ use crate::raft::{ProgressState, Raft};
 
 /// The size of a log, or a limit for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LogBudget {
-    pub bytes: usize,
-    pub entries: u64,
+pub(crate) struct LogBudget {
+    pub(crate) bytes: usize,
+    pub(crate) entries: u64,
 }
 
 impl LogBudget {
@@ -33,7 +33,7 @@ impl LogBudget {
     }
 
     /// The part of this budget that compaction leaves in the log.
-    pub fn share(self) -> Self {
+    pub(crate) fn share(self) -> Self {
         Self {
             bytes: self.bytes / LOG_TAIL_SHARE,
             entries: self.entries.div_ceil(LOG_TAIL_SHARE as u64),
@@ -53,7 +53,7 @@ pub(super) struct Compactor {
 }
 
 impl Compactor {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             compact_above: LogBudget::ZERO,
             dropping_through: Index::ZERO,
@@ -67,7 +67,7 @@ impl Compactor {
     ///
     /// Entries that have not been sent to a follower are also kept, within the budget. Entries that
     /// follow a snapshot in transfer are always kept: `pacing` bounds them.
-    pub fn enforce_budget(
+    pub(crate) fn enforce_budget(
         &mut self,
         raft: &mut Raft,
         outgoing: &OutgoingSnapshots,
@@ -102,7 +102,12 @@ impl Compactor {
 
     /// Runs [`drop_replicated`] between ticks if the log grows fast. A tick's worth of large values
     /// can be tens of megabytes, and a log that swings by that much keeps taking page faults.
-    pub fn keep_short(&mut self, raft: &mut Raft, outgoing: &OutgoingSnapshots, applied: Index) {
+    pub(crate) fn keep_short(
+        &mut self,
+        raft: &mut Raft,
+        outgoing: &OutgoingSnapshots,
+        applied: Index,
+    ) {
         self.shortest_bytes = self.shortest_bytes.min(raft.log_bytes());
         if raft.log_bytes() >= self.shortest_bytes + LOG_CHECK_BYTES {
             drop_replicated(raft, outgoing, applied, false);
@@ -112,7 +117,7 @@ impl Compactor {
 
     /// Keeps the log of an idle node no larger than the data, because beyond that size a snapshot
     /// is the cheaper way to catch up.
-    pub fn trim_idle(
+    pub(crate) fn trim_idle(
         &mut self,
         raft: &mut Raft,
         outgoing: &OutgoingSnapshots,
@@ -131,7 +136,7 @@ impl Compactor {
 
     /// Makes [`Self::enforce_budget`] examine the log again, unless a member is still receiving a
     /// snapshot. The entries that were kept for a transfer may no longer be needed.
-    pub fn reset_threshold(&mut self, outgoing: &OutgoingSnapshots) {
+    pub(crate) fn reset_threshold(&mut self, outgoing: &OutgoingSnapshots) {
         if !outgoing.is_waited_for() {
             self.compact_above = LogBudget::ZERO;
         }
@@ -141,7 +146,7 @@ impl Compactor {
     /// leaves. That voter then needs no snapshot, even after a change of leader.
     ///
     /// The log is scanned only when its size has changed by an eighth of that amount.
-    pub fn bound_lag(&mut self, raft: &mut Raft, budget: LogBudget) {
+    pub(crate) fn bound_lag(&mut self, raft: &mut Raft, budget: LogBudget) {
         let lag_max = budget.bytes / (2 * LOG_TAIL_SHARE);
         let bytes = raft.log_bytes();
         if bytes.abs_diff(self.lag_measured_at) < lag_max / 8 {

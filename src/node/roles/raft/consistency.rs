@@ -70,7 +70,7 @@ fn judge(voters: &[MemberId], findings: &[(MemberId, u64)]) -> Verdict {
 
 impl ConsistencyChecker {
     /// On the leader, announces the next check if one is due.
-    pub fn tick(&mut self, raft: &mut Raft, apply: &ApplyStatus, now_ms: Millis) {
+    pub(crate) fn tick(&mut self, raft: &mut Raft, apply: &ApplyStatus, now_ms: Millis) {
         self.forget_former_members(raft);
         if now_ms < self.due_ms || !raft.is_leader() {
             return;
@@ -88,7 +88,13 @@ impl ConsistencyChecker {
 
     /// Takes the digest of member `id`, which may be this node. Restarts this node if it turns out
     /// to have diverged.
-    pub fn on_digest(&mut self, raft: &Raft, shared: &Shared, id: MemberId, finding: Finding) {
+    pub(crate) fn on_digest(
+        &mut self,
+        raft: &Raft,
+        shared: &Shared,
+        id: MemberId,
+        finding: Finding,
+    ) {
         let configuration = raft.configuration();
         self.forget_former_members(raft);
         let verdict = judge(&configuration.voters, self.record(id, finding));
@@ -134,7 +140,7 @@ impl ConsistencyChecker {
     }
 
     /// The members that differ from the majority, for INFO.
-    pub fn wrong(&self) -> String {
+    pub(crate) fn wrong(&self) -> String {
         match self.undecided.is_empty() {
             false => UNDECIDED.to_owned(),
             true => self.wrong.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),

@@ -25,7 +25,7 @@ pub(super) struct Contact {
     read: Option<Read>,
     ticket: Ticket,
     /// Catching up takes longer than load explains, so the writes that wait for it must time out.
-    pub is_overdue: bool,
+    pub(crate) is_overdue: bool,
 }
 
 struct Read {
@@ -37,17 +37,23 @@ struct Read {
 
 impl Contact {
     #[inline]
-    pub fn is_catching_up(&self) -> bool {
+    pub(crate) fn is_catching_up(&self) -> bool {
         self.read.is_some()
     }
 
     #[inline]
-    pub fn has_gap(&self) -> bool {
+    pub(crate) fn has_gap(&self) -> bool {
         self.gap_ms.is_some()
     }
 
     /// Call it on every tick, and in every turn while it has a gap.
-    pub fn poll(&mut self, raft: &mut Raft, shared: &Shared, timeout_ms: Millis, now_ms: Millis) {
+    pub(crate) fn poll(
+        &mut self,
+        raft: &mut Raft,
+        shared: &Shared,
+        timeout_ms: Millis,
+        now_ms: Millis,
+    ) {
         let clock_ms = raft.request_clock_ms();
         // A cluster's only member misses nothing, however long it stalls.
         if raft.is_leader() && raft.configuration().members.len() == 1 {
@@ -97,7 +103,7 @@ impl Contact {
 
     /// Removes the result of this component's read from the output of consensus.
     #[inline]
-    pub fn take_read(&mut self, output: &mut Output) {
+    pub(crate) fn take_read(&mut self, output: &mut Output) {
         let Some(read) = &mut self.read else { return };
         for ready in output.reads.extract_if(.., |it| it.stream == CATCH_UP_STREAM) {
             read.index = Some(ready.index);

@@ -74,7 +74,7 @@ impl Departures {
     ///
     /// Another voter counts only if it has responded since `id` first asked, because it may have
     /// been killed just before. The first answer is therefore usually to wait.
-    pub fn decide(
+    pub(crate) fn decide(
         &mut self,
         raft: &mut Raft,
         links: &Links,
@@ -107,7 +107,7 @@ impl Departures {
     }
 
     /// What the main thread needs to know to shut this node down.
-    pub fn standing(
+    pub(crate) fn standing(
         &mut self,
         raft: &mut Raft,
         links: &Links,

@@ -27,7 +27,7 @@ struct Attempt {
 impl Failover {
     /// Starts the transfer, or returns the error reply. A node that knows another leader has
     /// forwarded the command instead.
-    pub fn start(
+    pub(crate) fn start(
         &mut self,
         raft: &mut Raft,
         links: &Links,
@@ -53,12 +53,12 @@ impl Failover {
     }
 
     /// Returns whether there was a transfer to abort.
-    pub fn abort(&mut self, raft: &mut Raft) -> bool {
+    pub(crate) fn abort(&mut self, raft: &mut Raft) -> bool {
         self.0.take().is_some() && raft.abort_transfer()
     }
 
     /// Aborts the transfer at the command's deadline, which may be earlier than the transfer's own.
-    pub fn tick(&self, raft: &mut Raft, now_ms: Millis) {
+    pub(crate) fn tick(&self, raft: &mut Raft, now_ms: Millis) {
         if self.0.is_some_and(|attempt| attempt.deadline_ms <= now_ms) {
             raft.abort_transfer();
         }
@@ -66,7 +66,7 @@ impl Failover {
 
     /// Handles the end of any transfer. Returns the result for the waiting clients, or `None` if
     /// the transfer is being retried.
-    pub fn on_transfer_ended(
+    pub(crate) fn on_transfer_ended(
         &mut self,
         raft: &mut Raft,
         end: Result<(), TransferError>,

@@ -19,7 +19,7 @@ pub(super) struct LeaderStall {
 }
 
 impl LeaderStall {
-    pub fn tick(
+    pub(crate) fn tick(
         &mut self,
         member: &mut MemberState,
         (shared, settings): (&Shared, &Live),

@@ -23,7 +23,7 @@ pub(super) struct LeaderWatch {
 impl LeaderWatch {
     /// Acts on a change of role, term or leader. `proposer` is the net role that proposes this
     /// node's settings if it becomes the leader of a cluster that has none.
-    pub fn on_output(
+    pub(crate) fn on_output(
         &mut self,
         member: &mut MemberState,
         answers: &mut Answers,
@@ -63,7 +63,7 @@ impl LeaderWatch {
 
     /// Tells the net roles whether to hold their clients' writes. Returns whether there was news.
     #[inline]
-    pub fn report_leaderless(
+    pub(crate) fn report_leaderless(
         &mut self,
         raft: &Raft,
         contact: &Contact,
@@ -83,7 +83,7 @@ impl LeaderWatch {
 
     /// Notifies Sentinel clients if the leader has changed. This also runs on every tick, because a
     /// node that has just joined hears from the leader before it knows the leader's client address.
-    pub fn announce_leader(&mut self, raft: &Raft, answers: &Answers, shared: &Shared) {
+    pub(crate) fn announce_leader(&mut self, raft: &Raft, answers: &Answers, shared: &Shared) {
         let known = self.leader.as_ref().map(|(id, _)| *id);
         let Some(id) = raft.leader_id().filter(|id| Some(*id) != known) else { return };
         let Some(leader) = raft.configuration().member(id) else { return };

@@ -37,7 +37,7 @@ pub(super) struct LeasePolicy {
 impl LeasePolicy {
     /// Whether a lease pays on a follower. `reads` counts the passes that one has covered or
     /// might have.
-    pub fn pays(&mut self, reads: u64, commit_index: Index, now_ms: Millis) -> bool {
+    pub(crate) fn pays(&mut self, reads: u64, commit_index: Index, now_ms: Millis) -> bool {
         if now_ms >= self.end_ms {
             let entries = commit_index.0.saturating_sub(self.start_index.0);
             let ratio = if self.pays { KEEP_RATIO } else { TAKE_RATIO };

@@ -19,7 +19,7 @@ use crate::raft::types::Entry;
 #[derive(Default)]
 pub(super) struct LeaseKeeper {
     /// The passes of reads that came while there was no lease.
-    pub unleased_reads: u64,
+    pub(crate) unleased_reads: u64,
     is_held: bool,
     /// The end of the lease that the apply role has.
     published_end_ms: Option<Millis>,
@@ -29,7 +29,13 @@ pub(super) struct LeaseKeeper {
 }
 
 impl LeaseKeeper {
-    pub fn tick(&mut self, raft: &mut Raft, mode: LeaseMode, shared: &Shared, now_ms: Millis) {
+    pub(crate) fn tick(
+        &mut self,
+        raft: &mut Raft,
+        mode: LeaseMode,
+        shared: &Shared,
+        now_ms: Millis,
+    ) {
         let reads = self.unleased_reads + shared.apply.lease_reads.load(Relaxed);
         let pays = self.policy.pays(reads, raft.commit_index(), now_ms);
         // The leader's lease costs writes nothing.
@@ -40,7 +46,7 @@ impl LeaseKeeper {
     /// Grants, renews and expires leases. Call it after all input of the turn, because the process
     /// may have been suspended since the turn read its clock.
     #[inline]
-    pub fn poll(&mut self, raft: &mut Raft, is_tick_due: bool) {
+    pub(crate) fn poll(&mut self, raft: &mut Raft, is_tick_due: bool) {
         if is_tick_due || raft.awaits_lease_clock() {
             self.is_held = raft.advance_leases(lease_clock_ms()).is_some();
         }
@@ -48,7 +54,7 @@ impl LeaseKeeper {
 
     /// Call it in every turn, after the committed entries have been sent to the apply role.
     #[inline]
-    pub fn publish(&mut self, raft: &mut Raft, apply: &Mailbox<ToApply>, shared: &Shared) {
+    pub(crate) fn publish(&mut self, raft: &mut Raft, apply: &Mailbox<ToApply>, shared: &Shared) {
         if (self.published_end_ms.is_some() || raft.wants_lease())
             && let Some(change) = self.change(raft)
         {
@@ -75,7 +81,7 @@ impl LeaseKeeper {
         has_changed.then_some(ToApply::Lease { lease, valid_ms, pending, is_new_term })
     }
 
-    pub fn state(&self, raft: &Raft) -> LeaseState {
+    pub(crate) fn state(&self, raft: &Raft) -> LeaseState {
         match (raft.wants_lease(), self.is_held) {
             (false, _) => LeaseState::Off,
             (true, false) => LeaseState::Waiting,

@@ -38,7 +38,7 @@ pub(super) struct Timekeeper {
 }
 
 impl Timekeeper {
-    pub fn new(now: Now) -> Self {
+    pub(crate) fn new(now: Now) -> Self {
         Self {
             machine: Machine::default(),
             log_ms: now.unix_ms,
@@ -52,14 +52,14 @@ impl Timekeeper {
     }
 
     /// Makes a new cluster start this far ahead of the machine's clock.
-    pub fn correct(&mut self, correction_ms: i64, status: &RaftStatus) {
+    pub(crate) fn correct(&mut self, correction_ms: i64, status: &RaftStatus) {
         // The load of a backup begins before the first tick.
         status.clock_offset_ms.store(correction_ms, Ordering::Relaxed);
         (self.correction_ms, self.target) = (correction_ms, Target::Wall(correction_ms));
     }
 
     /// A reading of the machine's clocks, with the correction.
-    pub fn corrected(&self, now: Now) -> Now {
+    pub(crate) fn corrected(&self, now: Now) -> Now {
         Now { unix_ms: now.unix_ms.saturating_add_signed(self.correction_ms), ..now }
     }
 
@@ -68,7 +68,7 @@ impl Timekeeper {
     /// Call it once all input of the turn has arrived. It reads the clocks itself, because the
     /// process may have been paused since `now`. A follower would count that pause twice, and a
     /// leader would backdate its entries. Either would end leases early.
-    pub fn advance(
+    pub(crate) fn advance(
         &mut self,
         raft: &mut Raft,
         clock: &mut LogClock,
@@ -93,7 +93,7 @@ impl Timekeeper {
     }
 
     /// Reports jumps of the wall clock, and compares the cluster clock with those of the voters.
-    pub fn tick(&mut self, member: &mut MemberState, shared: &Shared, now: Now) {
+    pub(crate) fn tick(&mut self, member: &mut MemberState, shared: &Shared, now: Now) {
         let (status, raft) = (&shared.raft, &mut member.raft);
         if let Some(jump_ms) = self.machine.look(now) {
             status.clock_jumps.fetch_add(1, Ordering::Relaxed);
@@ -134,7 +134,7 @@ impl Timekeeper {
     }
 
     /// The time until this member may have to append an entry of its own.
-    pub fn until_deadline_ms(&self, raft: &Raft, apply: &ApplyStatus) -> Millis {
+    pub(crate) fn until_deadline_ms(&self, raft: &Raft, apply: &ApplyStatus) -> Millis {
         match raft.is_leader() {
             true => apply.next_deadline_ms.load(Ordering::Acquire).saturating_sub(self.log_ms),
             false => Millis::MAX,
@@ -143,7 +143,7 @@ impl Timekeeper {
 
     /// On the leader, appends a tick entry if a deadline has passed and no entry has advanced the
     /// log clock beyond it, or if keys expire faster than the entries remove them.
-    pub fn pass_deadlines(&mut self, member: &mut MemberState, apply: &ApplyStatus) {
+    pub(crate) fn pass_deadlines(&mut self, member: &mut MemberState, apply: &ApplyStatus) {
         if apply.next_deadline_ms.load(Ordering::Acquire) <= self.log_ms
             && member.tick_asked_at_ms != self.log_ms
             && member.raft.is_leader()
@@ -159,7 +159,7 @@ impl Timekeeper {
     /// On the leader of a shard, appends the next step in deleting the keys of lost slots. Only one
     /// is in flight at a time.
     #[inline]
-    pub fn pace_deletion(&mut self, raft: &mut Raft, apply: &ApplyStatus, now_ms: Millis) {
+    pub(crate) fn pace_deletion(&mut self, raft: &mut Raft, apply: &ApplyStatus, now_ms: Millis) {
         if !apply.has_garbage.load(Ordering::Relaxed) || !raft.is_leader() {
             self.deletion = None;
         } else if let Some((index, appended_ms)) = self.deletion {

@@ -1,7 +1,7 @@
 //! The state that a node has only while it is in a cluster: consensus, the links to its peers, and
 //! its snapshot transfers.
 
-pub use super::compaction::LogBudget;
+pub(crate) use super::compaction::LogBudget;
 use super::compaction::{self, Compactor};
 use super::kept_snapshot::KeptSender;
 use super::slow_receivers::SlowReceivers;
@@ -16,24 +16,24 @@ use crate::raft::message::{Body, Message};
 use crate::raft::slow::Monitor;
 use crate::raft::{LogClock, Raft, RoleKind, VoterClocks};
 
-pub struct MemberState {
-    pub raft: Raft,
-    pub links: Links,
-    pub clock: LogClock,
+pub(crate) struct MemberState {
+    pub(crate) raft: Raft,
+    pub(crate) links: Links,
+    pub(crate) clock: LogClock,
     pub(super) voter_clocks: VoterClocks,
     /// The log clock's time when this node, as leader, last appended a tick entry.
-    pub tick_asked_at_ms: Millis,
+    pub(crate) tick_asked_at_ms: Millis,
     /// The role, term and leader that the raft role last acted on.
-    pub role: RoleKind,
-    pub term: Term,
-    pub leader: Option<MemberId>,
-    pub outgoing: OutgoingSnapshots,
+    pub(crate) role: RoleKind,
+    pub(crate) term: Term,
+    pub(crate) leader: Option<MemberId>,
+    pub(crate) outgoing: OutgoingSnapshots,
     pub(super) kept: KeptSender,
-    pub incoming: IncomingSnapshot,
+    pub(crate) incoming: IncomingSnapshot,
     /// The last index and term of the newest snapshot that was built or received.
-    pub snapshot_end: (Index, Term),
+    pub(crate) snapshot_end: (Index, Term),
     /// The highest commit index that a leader has reported. This node's log may not reach it yet.
-    pub told_commit_index: Index,
+    pub(crate) told_commit_index: Index,
     pub(super) monitor: Monitor,
     pub(super) slow_receivers: SlowReceivers,
     /// The leader has sent a keepalive since the last tick.
@@ -42,7 +42,7 @@ pub struct MemberState {
 }
 
 impl MemberState {
-    pub fn new(mut raft: Raft, links: Links) -> Self {
+    pub(crate) fn new(mut raft: Raft, links: Links) -> Self {
         raft.allow_leases(LEASES);
         raft.allow_leader_leases(true);
         raft.set_rear_guard(true);
@@ -76,7 +76,7 @@ impl MemberState {
     }
 
     /// Passes a peer's message to consensus.
-    pub fn hear(&mut self, message: Message) {
+    pub(crate) fn hear(&mut self, message: Message) {
         if let Body::AppendRequest { commit_index, .. } | Body::Busy { leads: true, commit_index } =
             &message.body
         {
@@ -106,34 +106,39 @@ impl MemberState {
     }
 
     /// Keeps the applied part of the log within `budget`, and short while all members keep up.
-    pub fn compact(&mut self, budget: LogBudget, applied: Index) {
+    pub(crate) fn compact(&mut self, budget: LogBudget, applied: Index) {
         self.compactor.keep_short(&mut self.raft, &self.outgoing, applied);
         self.compactor.enforce_budget(&mut self.raft, &self.outgoing, budget, applied);
     }
 
     /// Keeps the log of an idle node no larger than the data.
-    pub fn compact_at_rest(&mut self, budget: LogBudget, data_bytes: usize, applied: Index) {
+    pub(crate) fn compact_at_rest(&mut self, budget: LogBudget, data_bytes: usize, applied: Index) {
         self.compactor.trim_idle(&mut self.raft, &self.outgoing, budget, data_bytes, applied);
     }
 
     /// Drops the entries up to `applied` that no follower needs.
-    pub fn compact_through(&mut self, applied: Index) {
+    pub(crate) fn compact_through(&mut self, applied: Index) {
         compaction::drop_through(&mut self.raft, &self.outgoing, applied);
     }
 
     /// Makes the next [`Self::compact`] reconsider the entries that were kept for a snapshot.
-    pub fn look_at_log_again(&mut self) {
+    pub(crate) fn look_at_log_again(&mut self) {
         self.compactor.reset_threshold(&self.outgoing);
     }
 
     /// Makes a leader hold back proposals before a slow voter would need a snapshot.
-    pub fn bound_lag(&mut self, budget: LogBudget) {
+    pub(crate) fn bound_lag(&mut self, budget: LogBudget) {
         self.compactor.bound_lag(&mut self.raft, budget);
     }
 
     /// Disconnects from all peers, aborts all snapshot transfers and becomes a member of `cluster`.
     /// The new configuration comes with the next output of consensus.
-    pub fn leave_peers(&mut self, ring: &mut Ring, apply: &Mailbox<ToApply>, cluster: ClusterId) {
+    pub(crate) fn leave_peers(
+        &mut self,
+        ring: &mut Ring,
+        apply: &Mailbox<ToApply>,
+        cluster: ClusterId,
+    ) {
         self.links.change_cluster(ring, cluster);
         // The old cluster's entries beyond this log will never arrive.
         self.told_commit_index = Index::ZERO;

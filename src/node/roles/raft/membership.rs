@@ -11,14 +11,14 @@ use crate::raft::types::Configuration;
 use crate::raft::{CampaignError, MembershipError, Raft, TransferError};
 
 /// What a command waits for once it has been started.
-pub enum Started {
+pub(crate) enum Started {
     Configuration(Index, Awaited),
     Transfer,
     Done,
 }
 
 /// Why a command cannot be carried out.
-pub enum Refusal {
+pub(crate) enum Refusal {
     Membership(MembershipError),
     Transfer(TransferError),
     Campaign(CampaignError),
@@ -32,7 +32,7 @@ pub enum Refusal {
 /// Starts a command that changes the members or the leader.
 ///
 /// Precondition: it is `Admit`, `Remove`, `Transfer` or `TimeoutNow`.
-pub fn start(raft: &mut Raft, command: AdminCommand) -> Result<Started, Refusal> {
+pub(crate) fn start(raft: &mut Raft, command: AdminCommand) -> Result<Started, Refusal> {
     match command {
         AdminCommand::Admit(applicant, theirs) => {
             let level = Level::announced(raft.announced(LEVELS));
@@ -128,7 +128,7 @@ fn list(ids: &[MemberId]) -> String {
 
 impl Refusal {
     /// The error reply, with RedisRaft's text where it has one.
-    pub fn text(&self, configuration: &Configuration) -> String {
+    pub(crate) fn text(&self, configuration: &Configuration) -> String {
         match self {
             Self::Membership(error) => node_refusal(*error, configuration).to_string(),
             Self::Transfer(error) => transfer_text(error),

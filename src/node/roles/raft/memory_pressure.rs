@@ -34,7 +34,7 @@ pub(super) struct MemoryWatch {
 }
 
 impl MemoryWatch {
-    pub fn new(pressure: Pressure) -> Self {
+    pub(crate) fn new(pressure: Pressure) -> Self {
         Self {
             pressure,
             data_cap: DataCap::default(),
@@ -48,7 +48,7 @@ impl MemoryWatch {
     /// The size to which a cache must shrink for this node to stay within its limit. A report that
     /// is short and has no cap makes all nodes refuse growth. `for_joins` is the room that the
     /// log needs.
-    pub fn data_cap(&mut self, shared: &Shared, for_joins: usize) -> Option<u64> {
+    pub(crate) fn data_cap(&mut self, shared: &Shared, for_joins: usize) -> Option<u64> {
         let is_leaking =
             self.pressure.is_short() && shared.apply.only_deletes.load(Ordering::Relaxed);
         if is_leaking {
@@ -84,17 +84,17 @@ impl MemoryWatch {
 
     /// Whether the next tick would come too late.
     #[inline]
-    pub fn is_urgent(&self, shared: &Shared) -> bool {
+    pub(crate) fn is_urgent(&self, shared: &Shared) -> bool {
         self.pressure.has_risen()
             || !self.has_seen_leak && shared.apply.only_deletes.load(Ordering::Relaxed)
     }
 
     /// The budget of the log, which is smaller than configured while memory is short.
-    pub fn log_budget(&self, configured: LogBudget) -> LogBudget {
+    pub(crate) fn log_budget(&self, configured: LogBudget) -> LogBudget {
         if self.pressure.is_short() { configured.share() } else { configured }
     }
 
-    pub fn tick(
+    pub(crate) fn tick(
         &mut self,
         member: &mut MemberState,
         log_budget: LogBudget,

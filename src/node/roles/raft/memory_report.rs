@@ -32,7 +32,7 @@ pub(super) struct MemoryReporter {
 
 impl MemoryReporter {
     /// Has `proposer` propose a report if the applied one is out of date.
-    pub fn tick(
+    pub(crate) fn tick(
         &mut self,
         raft: &Raft,
         (shared, live): (&Shared, &Live),
@@ -99,7 +99,7 @@ impl MemoryReporter {
 
     /// Whether this is a new voter whose first report has yet to be applied. Until then, requests
     /// may have no memory budget, so the node does not report that it is ready.
-    pub fn awaits_first_report(&self, raft: &Raft, shared: &Shared, now_ms: Millis) -> bool {
+    pub(crate) fn awaits_first_report(&self, raft: &Raft, shared: &Shared, now_ms: Millis) -> bool {
         let is_new = |since_ms| now_ms < since_ms + MEMORY_REPORT_WAIT_MS;
         raft.configuration().is_voter(raft.id())
             && shared.apply.memory_report().is_none()

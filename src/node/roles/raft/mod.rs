@@ -25,8 +25,8 @@ mod leadership;
 mod lease_policy;
 mod leases;
 mod log_clock;
-pub mod member;
-pub mod membership;
+pub(crate) mod member;
+pub(crate) mod membership;
 mod memory_pressure;
 mod memory_report;
 mod pacing;
@@ -96,7 +96,7 @@ use crate::raft::message::{Body, Message};
 use crate::raft::types::{Configuration, EntryBody};
 use crate::raft::{Now, Output};
 
-pub struct RaftRole {
+pub(crate) struct RaftRole {
     live: Live,
     settings: RaftSettings,
     shared: Arc<Shared>,
@@ -154,7 +154,7 @@ pub struct RaftRole {
 }
 
 impl RaftRole {
-    pub fn new(
+    pub(crate) fn new(
         live: Live,
         inbox: flume::Receiver<ToRaft>,
         own_mailbox: Mailbox<ToRaft>,
@@ -216,17 +216,12 @@ impl RaftRole {
     }
 
     /// The links, if the node is in a cluster.
-    pub fn links(&mut self) -> Option<&mut Links> {
+    pub(crate) fn links(&mut self) -> Option<&mut Links> {
         self.member.as_mut().map(|member| &mut member.links)
     }
 
-    /// When the next tick is due, on the monotonic clock.
-    pub fn next_tick_ms(&self) -> Millis {
-        self.next_tick_ms
-    }
-
     /// The longest that the core may sleep.
-    pub fn sleep_ms_max(&self) -> Millis {
+    pub(crate) fn sleep_ms_max(&self) -> Millis {
         let now_ms = self.now.monotonic_ms;
         let due = [
             self.coalescer.left_ms(now_ms),
@@ -259,7 +254,7 @@ impl RaftRole {
     }
 
     /// Runs one pass. Returns whether there was anything to do.
-    pub fn turn(&mut self, ring: &mut Ring, now: Now) -> bool {
+    pub(crate) fn turn(&mut self, ring: &mut Ring, now: Now) -> bool {
         let before = mem::replace(&mut self.now, now);
         let now_ms = now.monotonic_ms;
         self.shared.keepalive.passed(now_ms);
@@ -446,7 +441,7 @@ impl RaftRole {
                     }
                 }
                 LinkEvent::SnapshotDown(id) => member.abort_snapshots(&self.apply, id),
-                LinkEvent::Refused { refusal, .. } => {
+                LinkEvent::Refused(refusal) => {
                     rejoin::on_refused(&member.raft, &self.shared, &refusal);
                 }
             }
@@ -573,7 +568,6 @@ impl RaftRole {
             committed: mem::take(&mut output.committed),
             reads: mem::take(&mut output.reads),
             given_up: mem::take(&mut output.given_up),
-            leased: None,
             settled,
         };
         let settles = mem::replace(&mut self.settled, settled) < settled;

@@ -31,7 +31,7 @@ pub(super) struct ApplyWatch {
 impl ApplyWatch {
     /// While the leader's apply role is slow, tells the followers that the leader is busy, as the
     /// keepalive thread does for a busy core.
-    pub fn tick(
+    pub(crate) fn tick(
         &mut self,
         ring: &mut Ring,
         MemberState { raft, links, monitor, .. }: &mut MemberState,

@@ -37,10 +37,10 @@ pub(super) struct ReplicaWaits {
 /// A WAIT command.
 #[derive(Clone, Copy)]
 pub(super) struct Wait {
-    pub admin: Admin,
-    pub wanted: usize,
+    pub(crate) admin: Admin,
+    pub(crate) wanted: usize,
     /// 0 means no limit.
-    pub timeout_ms: Millis,
+    pub(crate) timeout_ms: Millis,
 }
 
 struct Waiter {
@@ -62,7 +62,7 @@ struct Query {
 
 impl ReplicaWaits {
     /// Precondition: the client's writes have been answered, and are therefore committed.
-    pub fn add(
+    pub(crate) fn add(
         &mut self,
         wait: Wait,
         raft: &Raft,
@@ -86,7 +86,13 @@ impl ReplicaWaits {
     }
 
     /// Replies to the clients whose wait is over.
-    pub fn poll(&mut self, raft: &Raft, answers: &Answers, settings: &Tunables, now_ms: Millis) {
+    pub(crate) fn poll(
+        &mut self,
+        raft: &Raft,
+        answers: &Answers,
+        settings: &Tunables,
+        now_ms: Millis,
+    ) {
         if self.waiters.is_empty() {
             return;
         }

@@ -28,18 +28,18 @@ pub(super) struct ReplicationPool {
 }
 
 impl ReplicationPool {
-    pub fn new(ledger: &Arc<Ledger>) -> Self {
+    pub(crate) fn new(ledger: &Arc<Ledger>) -> Self {
         Self { charge: ledger.charge(Replication), other_bytes: 0, log_bytes_max: usize::MAX }
     }
 
     #[inline]
-    pub fn charge(&mut self, raft: &Raft) {
+    pub(crate) fn charge(&mut self, raft: &Raft) {
         self.charge.set(raft.log_bytes() + self.other_bytes);
     }
 
     /// Whether a follower may add to its unapplied entries. It must ask for each message, because a
     /// tick's worth can be tens of megabytes.
-    pub fn has_room(&mut self, raft: &Raft, ledger: &Ledger) -> bool {
+    pub(crate) fn has_room(&mut self, raft: &Raft, ledger: &Ledger) -> bool {
         self.charge(raft);
         // A backlog makes a store short one step before its memory is exhausted. The other step is
         // for the messages that have already arrived.
@@ -48,7 +48,7 @@ impl ReplicationPool {
     }
 
     /// Whether the apply role is so far behind that clients should wait.
-    pub fn apply_lags(&self, raft: &Raft, budget: LogBudget, shared: &Shared) -> bool {
+    pub(crate) fn apply_lags(&self, raft: &Raft, budget: LogBudget, shared: &Shared) -> bool {
         let lag = raft.commit_index().0.saturating_sub(applied_index(shared).0);
         if lag == 0 {
             return false;
@@ -59,11 +59,11 @@ impl ReplicationPool {
     }
 
     /// Lowers the log's budget to what the pool can hold.
-    pub fn fit(&self, budget: LogBudget) -> LogBudget {
+    pub(crate) fn fit(&self, budget: LogBudget) -> LogBudget {
         LogBudget { bytes: budget.bytes.min(self.log_bytes_max), ..budget }
     }
 
-    pub fn tick(&mut self, ring: &Ring, member: &mut MemberState, shared: &Shared) {
+    pub(crate) fn tick(&mut self, ring: &Ring, member: &mut MemberState, shared: &Shared) {
         let MemberState { raft, links, outgoing, .. } = member;
         let (ledger, pools) = (&shared.ledger, shared.ledger.pools());
         // A link's queue shares its entries with the log until they are compacted.

@@ -12,16 +12,16 @@ use crate::raft;
 
 #[derive(Clone, Debug)]
 pub(super) struct RaftSettings {
-    pub raft: raft::Config,
-    pub lease_mode: LeaseMode,
-    pub silent_voter_ms: Option<Millis>,
-    pub reconnect_ms: Millis,
+    pub(crate) raft: raft::Config,
+    pub(crate) lease_mode: LeaseMode,
+    pub(crate) silent_voter_ms: Option<Millis>,
+    pub(crate) reconnect_ms: Millis,
     /// The log is compacted when it exceeds this.
-    pub log_budget: LogBudget,
+    pub(crate) log_budget: LogBudget,
 }
 
 impl RaftSettings {
-    pub fn of(tunables: &Tunables, shared: &Shared, stopping: bool) -> Self {
+    pub(crate) fn of(tunables: &Tunables, shared: &Shared, stopping: bool) -> Self {
         let ms = |duration: Duration| duration.as_millis() as u64;
         let no_leader_max = if stopping { STOPPING_NO_LEADER_TIMEOUT } else { Duration::MAX };
         Self {

@@ -40,25 +40,25 @@ pub(super) struct ShardWatch {
 
 impl ShardWatch {
     /// This node has become a member. A creator's cluster may have an id that its operator chose.
-    pub fn on_member(&mut self, cluster: ClusterId, is_creator: bool, shared: &Shared) {
+    pub(crate) fn on_member(&mut self, cluster: ClusterId, is_creator: bool, shared: &Shared) {
         let has_option = shared.bus.options.is_some();
         self.is_meant_as_shard = is_marked_as_shard(cluster) || is_creator && has_option;
     }
 
     /// Whether the cluster is to be a shard, and this node has not applied its enrollment.
-    pub fn is_pending(&self, shared: &Shared) -> bool {
+    pub(crate) fn is_pending(&self, shared: &Shared) -> bool {
         self.is_meant_as_shard && shared.sharding.changes() == 0
     }
 
     /// Reports that this node is a voter, now or when it may serve.
-    pub fn on_became_voter(&mut self, shared: &Shared) {
+    pub(crate) fn on_became_voter(&mut self, shared: &Shared) {
         self.is_held_back = self.is_pending(shared);
         if !self.is_held_back {
             shared.report(NodeEvent::BecameVoter);
         }
     }
 
-    pub fn tick(&mut self, member: &MemberState, shared: &Arc<Shared>, live: &Live) {
+    pub(crate) fn tick(&mut self, member: &MemberState, shared: &Arc<Shared>, live: &Live) {
         let (bus, raft) = (&shared.bus, &member.raft);
         self.profiles.tick(&raft.configuration().members, shared, live);
         if !self.has_checked_options && bus.options.is_some() {
@@ -110,7 +110,7 @@ impl ShardWatch {
     }
 
     /// Why this node is not ready, as far as sharding is concerned.
-    pub fn obstacle(&self, shared: &Shared) -> Option<&'static str> {
+    pub(crate) fn obstacle(&self, shared: &Shared) -> Option<&'static str> {
         if self.is_held_back || self.is_pending(shared) {
             return Some(NOT_JOINED);
         }
@@ -124,7 +124,7 @@ impl ShardWatch {
     }
 
     /// What a voter of a new shard is waiting for.
-    pub fn waiting_for(&self, shared: &Shared) -> Option<String> {
+    pub(crate) fn waiting_for(&self, shared: &Shared) -> Option<String> {
         shared.bus.is_enrolling.load(Relaxed).then(|| match shared.bus.problem("") {
             Some(problem) => problem.trim_start_matches("waiting for ").to_owned(),
             None => "the leader to enroll this cluster as a shard".to_owned(),

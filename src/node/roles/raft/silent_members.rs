@@ -22,11 +22,11 @@ pub(super) struct SilentMembers {
 }
 
 impl SilentMembers {
-    pub fn on_connected(&mut self, id: MemberId) {
+    pub(crate) fn on_connected(&mut self, id: MemberId) {
         self.disconnected.retain(|other| *other != id);
     }
 
-    pub fn on_disconnected(&mut self, id: MemberId) {
+    pub(crate) fn on_disconnected(&mut self, id: MemberId) {
         self.disconnected.push(id);
     }
 
@@ -35,7 +35,7 @@ impl SilentMembers {
     /// A broken connection counts immediately, because what BLMOVE and XREADGROUP take for a dead
     /// client cannot be returned. If the member is alive, its clients block again, at the back of
     /// the queue.
-    pub fn tick(
+    pub(crate) fn tick(
         &mut self,
         raft: &Raft,
         apply: &Mailbox<ToApply>,

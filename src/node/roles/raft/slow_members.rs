@@ -30,7 +30,7 @@ pub(super) struct SlowMembers {
 
 impl SlowMembers {
     /// Call it before the tick of the links, which sends the vitals.
-    pub fn tick(
+    pub(crate) fn tick(
         &mut self,
         ring: &mut Ring,
         member: &mut MemberState,

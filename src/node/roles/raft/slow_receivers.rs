@@ -23,7 +23,7 @@ pub(super) struct SlowReceivers {
     keeps_pace: bool,
     pause: Backoff,
     /// The members that get no snapshot now.
-    pub deferred: Vec<MemberId>,
+    pub(crate) deferred: Vec<MemberId>,
 }
 
 impl MemberState {

@@ -95,7 +95,7 @@ impl MemberState {
     }
 
     /// Handles the apply role's progress in building snapshot `number`.
-    pub fn on_making_news(&mut self, number: u64, news: MakingNews, now_ms: Millis) {
+    pub(crate) fn on_making_news(&mut self, number: u64, news: MakingNews, now_ms: Millis) {
         match news {
             MakingNews::Begun { last_index } => {
                 let is_leader = self.raft.is_leader();
@@ -116,7 +116,7 @@ impl MemberState {
         }
     }
 
-    pub fn on_snapshot_message(
+    pub(crate) fn on_snapshot_message(
         &mut self,
         ring: &mut Ring,
         apply: &Mailbox<ToApply>,
@@ -185,7 +185,7 @@ impl MemberState {
         }
     }
 
-    pub fn refuse_snapshot(&mut self, ring: &mut Ring, to: MemberId, last_index: Index) {
+    pub(crate) fn refuse_snapshot(&mut self, ring: &mut Ring, to: MemberId, last_index: Index) {
         let from = self.id();
         let message = SnapshotMessage { from, to, last_index, body: SnapshotBody::Refused };
         self.links.send_snapshot(ring, message);
@@ -241,7 +241,7 @@ impl MemberState {
         Some((index, configuration))
     }
 
-    pub fn snapshot_report(&self) -> SnapshotReport {
+    pub(crate) fn snapshot_report(&self) -> SnapshotReport {
         let (last_index, last_term) = self.snapshot_end;
         let made = self.outgoing.newest.map(|newest| (newest.last_index, newest.bytes));
         let read = self.incoming.newest;

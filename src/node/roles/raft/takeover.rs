@@ -21,7 +21,7 @@ struct Held {
 
 impl Takeover {
     #[cold]
-    pub fn on_timeout_now(&mut self, raft: &mut Raft, message: Message, now_ms: Millis) {
+    pub(crate) fn on_timeout_now(&mut self, raft: &mut Raft, message: Message, now_ms: Millis) {
         // A leader that has removed itself cannot abort, and its link is about to close.
         if !raft.configuration().voters.contains(&message.from) {
             return raft.step(message);
@@ -33,7 +33,7 @@ impl Takeover {
 
     /// Call it after the messages of a pass.
     #[inline]
-    pub fn poll(&mut self, raft: &mut Raft, now_ms: Millis) {
+    pub(crate) fn poll(&mut self, raft: &mut Raft, now_ms: Millis) {
         // A leader takes no proposals during a transfer, and repeats the message while it lasts.
         if let Some(held) = self.held.take_if(|it| it.received_ms < now_ms)
             && held.last_index == raft.last_log_id().index
@@ -44,7 +44,7 @@ impl Takeover {
 
     /// How long the core may sleep.
     #[inline]
-    pub fn left_ms(&self) -> Option<Millis> {
+    pub(crate) fn left_ms(&self) -> Option<Millis> {
         self.held.as_ref().map(|_| 1)
     }
 }

@@ -16,16 +16,16 @@ use crate::node::shared::mail::{Mailbox, Queued, ToApply};
 #[derive(Default)]
 pub(super) struct UsageExchange {
     /// From the apply role.
-    pub outgoing: Vec<Queued<UsageBatch>>,
+    pub(crate) outgoing: Vec<Queued<UsageBatch>>,
     /// From other members.
-    pub incoming: Vec<UsageBatch>,
+    pub(crate) incoming: Vec<UsageBatch>,
     /// The bytes in the apply role's mailbox.
     queued: Arc<AtomicUsize>,
 }
 
 impl UsageExchange {
     #[inline]
-    pub fn flush(&mut self, ring: &mut Ring, links: &mut Links, apply: &Mailbox<ToApply>) {
+    pub(crate) fn flush(&mut self, ring: &mut Ring, links: &mut Links, apply: &Mailbox<ToApply>) {
         for batch in self.outgoing.drain(..) {
             links.share_usage(ring, &batch.content);
         }

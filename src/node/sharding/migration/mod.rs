@@ -36,7 +36,7 @@ const LEADER_CHANGED: &str = "the leader of the source shard changed";
 const STOPPING: &str = "a shard is stopping, and takes its final backup";
 
 /// Starts the tasks when there is work for them.
-pub struct Duties {
+pub(crate) struct Duties {
     node: Node,
     is_sending: Arc<AtomicBool>,
     is_watching: Arc<AtomicBool>,
@@ -63,7 +63,7 @@ trait Duty: 'static {
 
 impl Duties {
     /// `apply` must be usable from any task.
-    pub fn new(
+    pub(crate) fn new(
         shared: Arc<Shared>,
         settings: Arc<SharedSettings>,
         apply: Mailbox<ToApply>,
@@ -73,7 +73,7 @@ impl Duties {
     }
 
     /// Call after the state has been published.
-    pub fn start_if_needed(&self) {
+    pub(crate) fn start_if_needed(&self) {
         self.node.start::<Source>(&self.is_sending);
         self.node.start::<Watchdog>(&self.is_watching);
     }

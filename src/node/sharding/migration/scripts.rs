@@ -19,14 +19,14 @@ pub(super) struct Scripts {
 
 impl Scripts {
     /// `None` if the job need not copy them.
-    pub fn of(node: &Node, job: &Outgoing, target: ShardLink) -> Option<Self> {
+    pub(crate) fn of(node: &Node, job: &Outgoing, target: ShardLink) -> Option<Self> {
         let shard = node.shared.sharding.get().filter(|it| it.layout().is_plain())?;
         let is_last = shard.view().map.slots_of(shard.name()).without(&job.slots).is_empty();
         is_last.then(|| Self { target, copied: BTreeSet::new() })
     }
 
     /// Copies those that are new since the last call.
-    pub async fn copy(&mut self, own: &mut ShardLink) -> Result {
+    pub(crate) async fn copy(&mut self, own: &mut ShardLink) -> Result {
         let listed = own.call(&[b"RAFT.SHARD", b"SCRIPTS"]).await.map_err(at_source)?;
         let Reply::Bulk(digests) = listed else { return Err(at_source(own.fail_unexpected())) };
         let mut refusal = None;

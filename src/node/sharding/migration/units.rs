@@ -49,7 +49,11 @@ pub(super) struct Units<'a> {
 
 impl<'a> Units<'a> {
     /// Asks the target how much room it has, and then has the apply role start.
-    pub async fn begin(node: &'a Node, target: &'a mut ShardLink, id: JobId) -> Result<Self> {
+    pub(crate) async fn begin(
+        node: &'a Node,
+        target: &'a mut ShardLink,
+        id: JobId,
+    ) -> Result<Self> {
         let (sender, items) = flume::unbounded();
         let (backlog, in_flight, progress) = Default::default();
         let mut units = Self {
@@ -78,23 +82,23 @@ impl<'a> Units<'a> {
         Ok(units)
     }
 
-    pub fn progress(&self) -> Progress {
+    pub(crate) fn progress(&self) -> Progress {
         self.progress
     }
 
     /// When the target confirmed the last key or lock. The pause must not wait for those.
-    pub fn copied_at(&self) -> Option<Instant> {
+    pub(crate) fn copied_at(&self) -> Option<Instant> {
         self.copied_at
     }
 
     /// The bytes that the target has not confirmed yet, wherever they are.
-    pub fn lag_bytes(&self) -> usize {
+    pub(crate) fn lag_bytes(&self) -> usize {
         let Backlog { queued, recorded } = &*self.backlog;
         self.in_flight.iter().sum::<usize>() + queued.load(Relaxed) + recorded.load(Relaxed)
     }
 
     /// Sends a unit, or reads a reply, or waits for data for up to `timeout`.
-    pub async fn step(&mut self, timeout: Duration) -> Result {
+    pub(crate) async fn step(&mut self, timeout: Duration) -> Result {
         let is_held = self.held_since.is_some_and(|since| since.elapsed() < LOAD_WAIT);
         let has_nothing = is_held || self.items.is_empty();
         match self.is_window_full() || has_nothing && !self.in_flight.is_empty() {
@@ -116,7 +120,7 @@ impl<'a> Units<'a> {
 
     /// Sends the rest and has the target seal its copy, all in one round trip if the window allows.
     /// Returns the target's view. Precondition: the slots are frozen.
-    pub async fn seal(&mut self, deadline: Instant) -> Result<View> {
+    pub(crate) async fn seal(&mut self, deadline: Instant) -> Result<View> {
         while !self.is_complete {
             let left = self.limit_wait(deadline)?;
             if self.is_window_full() {

@@ -13,25 +13,25 @@ pub(crate) const SMALL_OUTPUT_BYTES: usize = 256 << 10;
 #[derive(Default)]
 pub(crate) struct ClientPressure {
     /// Large replies in the mailboxes of net roles.
-    pub undelivered_bytes: Arc<AtomicUsize>,
+    pub(crate) undelivered_bytes: Arc<AtomicUsize>,
     /// The output in their rings. What several clients share counts once.
-    pub unsent_bytes: AtomicUsize,
+    pub(crate) unsent_bytes: AtomicUsize,
     /// The replies that parked reads need, and those that resubmitted reads have been granted.
-    pub parked_bytes: Arc<AtomicUsize>,
-    pub granted_bytes: Arc<AtomicUsize>,
+    pub(crate) parked_bytes: Arc<AtomicUsize>,
+    pub(crate) granted_bytes: Arc<AtomicUsize>,
     /// What the first waiting client of each net role needs.
-    pub claimed_bytes: Arc<AtomicUsize>,
-    pub share_bytes: Arc<AtomicUsize>,
+    pub(crate) claimed_bytes: Arc<AtomicUsize>,
+    pub(crate) share_bytes: Arc<AtomicUsize>,
     /// The committed output for which roles have paused.
-    pub paused_bytes: Arc<AtomicUsize>,
+    pub(crate) paused_bytes: Arc<AtomicUsize>,
     /// What clients hold and will free without a further grant, as of the last surveys.
-    pub draining_bytes: Arc<AtomicUsize>,
+    pub(crate) draining_bytes: Arc<AtomicUsize>,
     /// The buffers of slow clients for which a cache should shrink.
-    pub displacing_bytes: Arc<AtomicUsize>,
+    pub(crate) displacing_bytes: Arc<AtomicUsize>,
     /// By how much the receive buffers of sockets have grown.
-    pub socket_bytes: Arc<AtomicUsize>,
+    pub(crate) socket_bytes: Arc<AtomicUsize>,
     /// The apply role can wait no longer, so clients lose their connections despite their progress.
-    pub is_urgent: AtomicBool,
+    pub(crate) is_urgent: AtomicBool,
     eviction: Mutex<ClientEviction>,
 }
 
@@ -48,8 +48,8 @@ pub(crate) enum Grant {
 #[derive(Default)]
 pub(crate) struct ClientEviction {
     /// Per net role: at least the size of its largest client that it may disconnect.
-    pub largest: Vec<usize>,
-    pub release: Option<Release>,
+    pub(crate) largest: Vec<usize>,
+    pub(crate) release: Option<Release>,
 }
 
 /// The memory of disconnected clients counts as free while it returns to the system, so that no
@@ -57,20 +57,20 @@ pub(crate) struct ClientEviction {
 #[derive(Clone, Copy)]
 pub(crate) struct Release {
     /// What the process will then use.
-    pub in_use: usize,
-    pub until_ms: Millis,
+    pub(crate) in_use: usize,
+    pub(crate) until_ms: Millis,
     /// Above this, the process cannot wait. Time alone must not decide that: a role's clock stands
     /// still during its turn, and the remaining clients may not be able to reuse what was freed.
-    pub in_use_max: usize,
+    pub(crate) in_use_max: usize,
 }
 
 impl ClientPressure {
-    pub fn eviction(&self) -> MutexGuard<'_, ClientEviction> {
+    pub(crate) fn eviction(&self) -> MutexGuard<'_, ClientEviction> {
         self.eviction.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The output that has yet to reach a socket.
-    pub fn output_bytes(&self) -> usize {
+    pub(crate) fn output_bytes(&self) -> usize {
         self.undelivered_bytes.load(Relaxed) + self.unsent_bytes.load(Relaxed)
     }
 }

@@ -8,7 +8,7 @@ use crate::node::shared::stats::lock;
 use crate::numbers::Millis;
 
 #[derive(Debug, Default)]
-pub struct Pause {
+pub(crate) struct Pause {
     /// Whether `running` holds a pause. Each net role reads it once per pass.
     is_set: AtomicBool,
     running: Mutex<Running>,
@@ -25,16 +25,16 @@ struct Running {
 
 impl Pause {
     /// Starts a pause of this node, or extends the running one.
-    pub fn begin(&self, until_ms: Millis, paused: Paused, now_ms: Millis) {
+    pub(crate) fn begin(&self, until_ms: Millis, paused: Paused, now_ms: Millis) {
         self.update(|it| it.own = Some(pause::Pause { until_ms, paused }.after(it.own, now_ms)));
     }
 
     /// Adopts the cluster's pause. `None` stands for CLIENT UNPAUSE, which ends this node's too.
-    pub fn follow(&self, cluster: Option<pause::Pause>) {
+    pub(crate) fn follow(&self, cluster: Option<pause::Pause>) {
         self.update(|it| *it = Running { own: cluster.and(it.own), cluster });
     }
 
-    pub fn of_cluster(&self) -> Option<pause::Pause> {
+    pub(crate) fn of_cluster(&self) -> Option<pause::Pause> {
         lock(&self.running).cluster
     }
 
@@ -48,13 +48,13 @@ impl Pause {
         self.refuses_writes.load(Relaxed)
     }
 
-    pub fn end(&self) {
+    pub(crate) fn end(&self) {
         self.follow(None);
     }
 
     /// What is paused at this time of the monotonic clock and the log clock.
     #[inline]
-    pub fn at(&self, now_ms: Millis, log_ms: &AtomicU64) -> Option<Paused> {
+    pub(crate) fn at(&self, now_ms: Millis, log_ms: &AtomicU64) -> Option<Paused> {
         if !self.is_set.load(Relaxed) {
             return None;
         }

@@ -23,13 +23,13 @@ pub(crate) enum PortKind {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Profile {
-    pub plain_port: Option<u16>,
-    pub tls_port: Option<u16>,
-    pub zone: Option<String>,
+    pub(crate) plain_port: Option<u16>,
+    pub(crate) tls_port: Option<u16>,
+    pub(crate) zone: Option<String>,
 }
 
 impl Profile {
-    pub fn own(shared: &Shared, settings: &SharedSettings) -> Self {
+    pub(crate) fn own(shared: &Shared, settings: &SharedSettings) -> Self {
         let number = |name| settings.get(name).parse::<u16>().ok().filter(|port| *port != 0);
         let advertised = HostPort::parse(&shared.client_address).ok().map(|it| it.port);
         let (plain, tls) = (number("port"), number("tls-port"));
@@ -46,18 +46,18 @@ impl Profile {
         Self { plain_port, tls_port, zone }
     }
 
-    pub fn port(&self, kind: PortKind) -> Option<u16> {
+    pub(crate) fn port(&self, kind: PortKind) -> Option<u16> {
         match kind {
             PortKind::Plain => self.plain_port,
             PortKind::Tls => self.tls_port,
         }
     }
 
-    pub fn both_ports(&self) -> Option<(u16, u16)> {
+    pub(crate) fn both_ports(&self) -> Option<(u16, u16)> {
         self.plain_port.zip(self.tls_port)
     }
 
-    pub fn write(&self, reply: &mut Reply) {
+    pub(crate) fn write(&self, reply: &mut Reply) {
         reply.array(3);
         reply.integer(self.plain_port.unwrap_or(0).into());
         reply.integer(self.tls_port.unwrap_or(0).into());
@@ -65,7 +65,7 @@ impl Profile {
     }
 
     /// Leaves out a zone that is too long to keep for every node.
-    pub fn read(reply: &client::Reply) -> Option<Self> {
+    pub(crate) fn read(reply: &client::Reply) -> Option<Self> {
         use client::Reply::{Array, Bulk, Integer};
         let Array(items) = reply else { return None };
         let [Integer(plain), Integer(tls), Bulk(zone), ..] = &items[..] else { return None };
@@ -85,20 +85,20 @@ fn key_of(address: &str) -> String {
 }
 
 impl Profiles {
-    pub fn get(&self, address: &str) -> Option<Profile> {
+    pub(crate) fn get(&self, address: &str) -> Option<Profile> {
         lock(&self.0).get(&key_of(address)).cloned()
     }
 
-    pub fn insert(&self, address: &str, profile: Profile) {
+    pub(crate) fn insert(&self, address: &str, profile: Profile) {
         lock(&self.0).insert(key_of(address), profile);
     }
 
-    pub fn remove(&self, address: &str) {
+    pub(crate) fn remove(&self, address: &str) {
         lock(&self.0).remove(&key_of(address));
     }
 
     /// An advertised address with its node's port of this kind, if that is known.
-    pub fn translate(&self, address: &str, kind: PortKind) -> Option<String> {
+    pub(crate) fn translate(&self, address: &str, kind: PortKind) -> Option<String> {
         // In a redirect, an IPv6 host has no brackets, and must not get any.
         Some(format!("{}:{}", address.rsplit_once(':')?.0, self.get(address)?.port(kind)?))
     }

@@ -18,16 +18,16 @@ pub(crate) struct RefusedClients {
 
 impl RefusedClients {
     /// Notes why a connection is over the limit. It may still turn out to be a node's or a tool's.
-    pub fn note_over_limit(&self, lacks_memory: bool) {
+    pub(crate) fn note_over_limit(&self, lacks_memory: bool) {
         self.lacks_memory.store(lacks_memory, Relaxed);
     }
 
-    pub fn note_refusal(&self, now: Instant) {
+    pub(crate) fn note_refusal(&self, now: Instant) {
         let limit = usize::from(self.lacks_memory.load(Relaxed));
         self.latest.lock().unwrap_or_else(PoisonError::into_inner)[limit] = Some(now);
     }
 
-    pub fn recent_limits(&self, now: Instant) -> Vec<&'static str> {
+    pub(crate) fn recent_limits(&self, now: Instant) -> Vec<&'static str> {
         let [maxclients, memory] = *self.latest.lock().unwrap_or_else(PoisonError::into_inner);
         let files = descriptors::exhausted_at();
         let all = [("maxclients", maxclients), ("memory", memory), ("open_files", files)];

@@ -26,7 +26,7 @@ const BACKOFF: Duration = Duration::from_millis(200);
 const BACKOFF_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
-pub struct Sentinels {
+pub(crate) struct Sentinels {
     members: Mutex<Vec<Known>>,
     /// Notified when the members change.
     news: Notify,
@@ -42,7 +42,7 @@ struct Known {
 }
 
 impl Sentinels {
-    pub fn set_members(&self, members: &[Member]) {
+    pub(crate) fn set_members(&self, members: &[Member]) {
         let mut known = self.lock();
         let of = |member: &Member| Known {
             boot: member.boot,
@@ -54,18 +54,18 @@ impl Sentinels {
     }
 
     /// The other members that are known to have a Sentinel port, with that port.
-    pub fn ports(&self) -> Vec<(Boot, u16)> {
+    pub(crate) fn ports(&self) -> Vec<(Boot, u16)> {
         let with_port = |it: &Known| Some((it.boot, it.port.filter(|port| *port != 0)?));
         self.lock().iter().filter_map(with_port).collect()
     }
 
     /// The client address of the leader that last answered a request to join.
-    pub fn join_leader(&self) -> Option<String> {
+    pub(crate) fn join_leader(&self) -> Option<String> {
         self.join_leader.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Records whether the node at `address` has answered a request to join as the leader.
-    pub fn note_join_answer(&self, address: &str, is_leader: bool) {
+    pub(crate) fn note_join_answer(&self, address: &str, is_leader: bool) {
         let mut leader = self.join_leader.lock().unwrap_or_else(PoisonError::into_inner);
         if is_leader {
             *leader = Some(address.to_owned());
@@ -81,7 +81,7 @@ impl Sentinels {
 }
 
 /// Starts the task, if this node has a Sentinel port.
-pub fn begin(shared: &Arc<Shared>, settings: &Arc<SharedSettings>) -> io::Result<()> {
+pub(crate) fn begin(shared: &Arc<Shared>, settings: &Arc<SharedSettings>) -> io::Result<()> {
     if settings.get("sentinel-port") == "0" {
         return Ok(());
     }

@@ -21,32 +21,32 @@ const TEXT_BYTES_MAX: usize = 2048;
 
 /// The users of the configuration, and this node's log and counters of denials.
 #[derive(Default)]
-pub struct OwnUsers {
+pub(crate) struct OwnUsers {
     /// The user lines of the configuration, or of the ACL file.
-    pub lines: UserLines,
+    pub(crate) lines: UserLines,
     /// The file that ACL LOAD reads; empty without one.
-    pub file: PathBuf,
-    pub log: AclLog,
-    pub denied: DenialCounters,
+    pub(crate) file: PathBuf,
+    pub(crate) log: AclLog,
+    pub(crate) denied: DenialCounters,
 }
 
 /// Counters for INFO.
 #[derive(Default)]
-pub struct DenialCounters {
-    pub auth: AtomicU64,
-    pub command: AtomicU64,
-    pub key: AtomicU64,
-    pub channel: AtomicU64,
-    pub database: AtomicU64,
+pub(crate) struct DenialCounters {
+    pub(crate) auth: AtomicU64,
+    pub(crate) command: AtomicU64,
+    pub(crate) key: AtomicU64,
+    pub(crate) channel: AtomicU64,
+    pub(crate) database: AtomicU64,
 }
 
 impl OwnUsers {
-    pub fn new(lines: UserLines, file: PathBuf) -> Self {
+    pub(crate) fn new(lines: UserLines, file: PathBuf) -> Self {
         Self { lines, file, ..Self::default() }
     }
 
     /// The users that this node proposes to a cluster that has none yet.
-    pub fn seed(&self, requirepass: &str, all_channels: bool) -> Seed {
+    pub(crate) fn seed(&self, requirepass: &str, all_channels: bool) -> Seed {
         Seed { requirepass: raw::bytes(requirepass), all_channels, users: self.lines.clone() }
     }
 }
@@ -77,7 +77,7 @@ pub(crate) fn with_default_user(
 
 /// The denied commands and logins of this node's clients, newest first.
 #[derive(Default)]
-pub struct AclLog(Mutex<Log>);
+pub(crate) struct AclLog(Mutex<Log>);
 
 #[derive(Default)]
 struct Log {
@@ -98,7 +98,7 @@ struct Entry {
 impl AclLog {
     /// Records `count` identical denials at the Unix time `now_ms`, keeping the newest `len_max`
     /// entries.
-    pub fn note(
+    pub(crate) fn note(
         &self,
         mut denied: Denied,
         count: u64,
@@ -132,12 +132,12 @@ impl AclLog {
         log.entries.truncate(len_max);
     }
 
-    pub fn clear(&self) {
+    pub(crate) fn clear(&self) {
         self.lock().entries.clear();
     }
 
     /// Replies with the latest `count` entries.
-    pub fn tell(&self, count: usize, now_ms: Millis, reply: &mut Reply) {
+    pub(crate) fn tell(&self, count: usize, now_ms: Millis, reply: &mut Reply) {
         let log = self.lock();
         reply.array(count.min(log.entries.len()));
         for entry in log.entries.iter().take(count) {

@@ -12,13 +12,13 @@ use crate::net::resolve::{LearnedHost, learned_hosts};
 use crate::node::host::tasks::client::Transport;
 use crate::node::shared::Shared;
 
-pub struct Addresses {
+pub(crate) struct Addresses {
     /// The announced client address of the node that replied.
-    pub own: String,
-    pub hosts: Vec<LearnedHost>,
+    pub(crate) own: String,
+    pub(crate) hosts: Vec<LearnedHost>,
 }
 
-pub fn write(shared: &Shared, reply: &mut Reply) {
+pub(crate) fn write(shared: &Shared, reply: &mut Reply) {
     // What a node knows before it is a member is second-hand, and may be out of date.
     let is_member = shared.raft.member.load(Ordering::Relaxed) != 0;
     let hosts = if is_member { learned_hosts() } else { Vec::new() };
@@ -31,7 +31,7 @@ pub fn write(shared: &Shared, reply: &mut Reply) {
 }
 
 /// `None` if the request fails, or the server does not know it.
-pub fn ask(client: &mut Client) -> Option<Addresses> {
+pub(crate) fn ask(client: &mut Client) -> Option<Addresses> {
     futures_lite::future::block_on(ask_over(client))
 }
 

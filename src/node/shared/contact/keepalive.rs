@@ -33,8 +33,8 @@ const IDLE_WORK: Duration = Duration::from_millis(1);
 
 /// What the raft role's core publishes for the keepalive thread.
 #[derive(Default)]
-pub struct Keepalive {
-    pub lines: KeepaliveSockets,
+pub(crate) struct Keepalive {
+    pub(crate) lines: KeepaliveSockets,
     /// One for each net role of another shard that forwards to this node.
     entry_nodes: Mutex<Vec<Weak<LentSocket>>>,
     core: OnceLock<CpuClock>,
@@ -47,12 +47,12 @@ pub struct Keepalive {
     election_timeout_ms: AtomicU64,
     heartbeat_interval_ms: AtomicU64,
     /// The core was busy at the last check, so it is alive but will answer late.
-    pub is_busy: AtomicBool,
+    pub(crate) is_busy: AtomicBool,
 }
 
 impl Keepalive {
     /// Registers the calling thread as the core to watch.
-    pub fn follow_this_thread(&self) {
+    pub(crate) fn follow_this_thread(&self) {
         match CpuClock::of_this_thread() {
             Ok(clock) => _ = self.core.set(clock),
             Err(error) => log::warn!(
@@ -73,18 +73,18 @@ impl Keepalive {
         self.entry_nodes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn passed(&self, now_ms: Millis) {
+    pub(crate) fn passed(&self, now_ms: Millis) {
         self.passed_ms.store(now_ms, Relaxed);
     }
 
     /// Publishes term, leadership and commit index. Called whenever they may have changed.
-    pub fn publish(&self, raft: &Raft) {
+    pub(crate) fn publish(&self, raft: &Raft) {
         // `message` relies on the order of these stores.
         self.term_and_role.store(raft.term().0 << 1 | u64::from(raft.is_leader()), Release);
         self.commit_index.store(raft.commit_index().0, Release);
     }
 
-    pub fn set_pace(&self, settings: &Config) {
+    pub(crate) fn set_pace(&self, settings: &Config) {
         self.election_timeout_ms.store(settings.election_timeout_ms, Relaxed);
         self.heartbeat_interval_ms.store(settings.heartbeat_interval_ms, Relaxed);
     }
@@ -134,7 +134,7 @@ impl Watch {
 }
 
 /// Starts the thread, which exits with the node.
-pub fn begin(shared: &Arc<Shared>, clock: Clock) -> io::Result<()> {
+pub(crate) fn begin(shared: &Arc<Shared>, clock: Clock) -> io::Result<()> {
     let shared = Arc::downgrade(shared);
     sys::spawn("keepalive", move || watch(&shared, clock)).map(drop)
 }

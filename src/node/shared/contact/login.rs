@@ -22,7 +22,12 @@ pub(crate) struct Login {
 
 impl Login {
     /// Remembers the passwords that were added to the user of `configured`.
-    pub fn follow(&mut self, configured: &Credentials, users: &Arc<Acl>, added: &AddedPasswords) {
+    pub(crate) fn follow(
+        &mut self,
+        configured: &Credentials,
+        users: &Arc<Acl>,
+        added: &AddedPasswords,
+    ) {
         self.users = Arc::clone(users);
         for added in added.take().iter().filter(|it| it.user == user_name(configured)) {
             let new = Credentials { password: raw::text(&added.password), ..configured.clone() };
@@ -35,19 +40,19 @@ impl Login {
         }
     }
 
-    pub fn learned(&self) -> &[Credentials] {
+    pub(crate) fn learned(&self) -> &[Credentials] {
         &self.learned
     }
 
     /// The password to use if the cluster no longer accepts the configured one.
-    pub fn replacement(&self, configured: &Credentials) -> Option<String> {
+    pub(crate) fn replacement(&self, configured: &Credentials) -> Option<String> {
         let is_valid = |it: &&Credentials| it.user == configured.user && self.user_of(it).is_some();
         let newest = self.learned.iter().find(is_valid)?;
         self.user_of(configured).is_none().then(|| newest.password.clone())
     }
 
     /// Whether a shard with these users would accept a link that tries these credentials in turn.
-    pub fn admits_link(&self, all: &[Credentials]) -> bool {
+    pub(crate) fn admits_link(&self, all: &[Credentials]) -> bool {
         admits_link(&self.users, all)
     }
 

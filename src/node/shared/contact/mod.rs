@@ -1,11 +1,11 @@
 //! Connections to another server's client port, with errors that an operator can act on.
 
-pub mod addresses;
+pub(crate) mod addresses;
 pub(crate) mod alone;
-pub mod keepalive;
+pub(crate) mod keepalive;
 pub(crate) mod login;
-pub mod refusal;
-pub mod rejection_log;
+pub(crate) mod refusal;
+pub(crate) mod rejection_log;
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -23,17 +23,17 @@ use crate::tls::{Dialler, Keys, SharedKeys, is_rejection};
 
 /// The user, password and TLS keys with which a node connects to other nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Credentials {
+pub(crate) struct Credentials {
     /// Empty for the default user.
-    pub user: String,
+    pub(crate) user: String,
     /// Empty if no password is needed.
-    pub password: String,
-    pub locks: SharedKeys,
+    pub(crate) password: String,
+    pub(crate) locks: SharedKeys,
 }
 
 impl Credentials {
     /// Takes the credentials from the node's settings.
-    pub fn of(settings: &Tunables) -> Self {
+    pub(crate) fn of(settings: &Tunables) -> Self {
         let Tunables { masteruser, masterauth, requirepass, locks, .. } = settings;
         let password = if masterauth.is_empty() { requirepass } else { masterauth };
         let password = settings.rotated_password.as_ref().unwrap_or(password);
@@ -41,7 +41,7 @@ impl Credentials {
     }
 
     /// The AUTH command, if one is needed.
-    pub fn command(&self) -> Option<Vec<&str>> {
+    pub(crate) fn command(&self) -> Option<Vec<&str>> {
         match (self.user.as_str(), self.password.as_str()) {
             ("", "") => None,
             ("", password) => Some(vec!["AUTH", password]),
@@ -52,7 +52,7 @@ impl Credentials {
 
 /// Why a request to another node has failed.
 #[derive(Debug, thiserror::Error)]
-pub enum Unreachable {
+pub(crate) enum Unreachable {
     #[error("cannot resolve the host name: {0}")]
     Name(io::Error),
     #[error("connection refused")]
@@ -87,7 +87,7 @@ impl From<ClientError> for Unreachable {
 
 impl Unreachable {
     /// Whether the error proves that no process runs at the address. A network failure does not.
-    pub fn is_absence(&self) -> bool {
+    pub(crate) fn is_absence(&self) -> bool {
         match self {
             Self::Absent => true,
             // glibc's text when the name server does not answer; the error has no code.
@@ -100,7 +100,7 @@ impl Unreachable {
 /// Connects to the first of the name's addresses that accepts, and authenticates if needed.
 /// An address that was learned from the cluster comes before those in DNS. `timeout` applies to
 /// each attempt and to each later request.
-pub fn contact(
+pub(crate) fn contact(
     address: &str,
     credentials: &Credentials,
     timeout: Duration,
@@ -155,7 +155,7 @@ async fn open_any<T: Transport, F: Future<Output = Result<T, Unreachable>>>(
 
 /// Connects to a node's announced port, with peer authentication if it is configured. If peer
 /// authentication is optional and fails, retries without it.
-pub fn connect(
+pub(crate) fn connect(
     address: SocketAddr,
     host: &str,
     keys: &Keys,
@@ -219,7 +219,7 @@ pub(crate) fn unless_denied(reply: Reply) -> Result<Reply, Unreachable> {
 }
 
 /// Sends one request to the node at an address; returns its reply.
-pub fn ask(
+pub(crate) fn ask(
     address: &str,
     credentials: &Credentials,
     timeout: Duration,
@@ -236,7 +236,11 @@ pub fn ask(
 }
 
 /// Like [`contact`], but logs a failure at debug level and returns `None`.
-pub fn try_contact(address: &str, credentials: &Credentials, timeout: Duration) -> Option<Client> {
+pub(crate) fn try_contact(
+    address: &str,
+    credentials: &Credentials,
+    timeout: Duration,
+) -> Option<Client> {
     let unreachable = |error: &Unreachable| log::debug!("cannot reach {address}: {error}");
     contact(address, credentials, timeout).inspect_err(unreachable).ok()
 }

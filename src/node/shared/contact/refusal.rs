@@ -10,16 +10,17 @@ use crate::base::error_code::ErrorCode;
 use crate::numbers::{MemberId, Millis};
 
 /// The error code of [`NodeRefusal::NameInUse`].
-pub const SLOT_ALIVE: &str = "SLOTALIVE";
+pub(crate) const SLOT_ALIVE: &str = "SLOTALIVE";
 
 /// The error for RAFT.NODE ADD without the arguments that a joining node sends.
-pub const ADDED_BY_JOIN_TEXT: &str = "ERR a node is added by RAFT.CLUSTER JOIN on the node itself";
+pub(crate) const ADDED_BY_JOIN_TEXT: &str =
+    "ERR a node is added by RAFT.CLUSTER JOIN on the node itself";
 
 /// The error for an unknown subcommand of RAFT.NODE.
-pub const UNKNOWN_SUBCOMMAND_TEXT: &str = "ERR RAFT.NODE supports ADD / REMOVE only";
+pub(crate) const UNKNOWN_SUBCOMMAND_TEXT: &str = "ERR RAFT.NODE supports ADD / REMOVE only";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum NodeRefusal {
+pub(crate) enum NodeRefusal {
     /// Another node leads, at this client address.
     Moved(String),
     NoLeader,
@@ -54,7 +55,7 @@ impl NodeRefusal {
     ];
 
     /// Parses the text of an error reply.
-    pub fn parse(text: &str) -> Self {
+    pub(crate) fn parse(text: &str) -> Self {
         if let Some(known) = Self::CONSTANT.into_iter().find(|it| it.to_string() == text) {
             return known;
         }
@@ -81,7 +82,7 @@ impl NodeRefusal {
     }
 
     /// Whether the cause is expected to go away within moments.
-    pub fn is_transient(&self) -> bool {
+    pub(crate) fn is_transient(&self) -> bool {
         matches!(
             self,
             Self::NoLeader
@@ -95,7 +96,7 @@ impl NodeRefusal {
 
     /// The text without the countdown of [`Self::NameInUse`], so that it stays the same from one
     /// attempt to the next.
-    pub fn summary(&self) -> String {
+    pub(crate) fn summary(&self) -> String {
         match self {
             Self::NameInUse { member, .. } => {
                 format!("SLOTALIVE member {member} of this slot is alive")

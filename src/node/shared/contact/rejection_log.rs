@@ -17,7 +17,7 @@ const CLOSED_TO_WARN: u32 = 4;
 /// The lines logged in the last [`WARNING_INTERVAL_MS`]. Within that window, duplicates are
 /// suppressed and at most [`RECENT_WARNINGS_MAX`] different lines are logged.
 #[derive(Default)]
-pub struct Refusals(Mutex<Vec<Logged>>);
+pub(crate) struct Refusals(Mutex<Vec<Logged>>);
 
 struct Logged {
     host: Option<IpAddr>,
@@ -27,7 +27,7 @@ struct Logged {
 }
 
 impl Refusals {
-    pub fn log(&self, failure: &Failure, now_ms: Millis) {
+    pub(crate) fn log(&self, failure: &Failure, now_ms: Millis) {
         if let Some((level, line)) = self.line(failure, now_ms) {
             log::log!(level, "{line}");
         }

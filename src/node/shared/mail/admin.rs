@@ -11,14 +11,14 @@ use crate::raft::types::Configuration;
 
 /// A client that waits for the outcome of its command.
 #[derive(Clone, Copy, Debug)]
-pub struct Admin {
-    pub client: ClientHandle,
-    pub protocol: Protocol,
+pub(crate) struct Admin {
+    pub(crate) client: ClientHandle,
+    pub(crate) protocol: Protocol,
 }
 
 impl Admin {
     /// Precondition: `net` belongs to the net role of the client.
-    pub fn answer(self, net: &Mailbox<ToNet>, write: impl FnOnce(&mut Reply)) {
+    pub(crate) fn answer(self, net: &Mailbox<ToNet>, write: impl FnOnce(&mut Reply)) {
         let mut reply = Reply::new(self.protocol);
         write(&mut reply);
         let connection = self.client.connection;
@@ -28,7 +28,7 @@ impl Admin {
 
 /// The reply once the configuration entry is committed.
 #[derive(Clone, Copy, Debug)]
-pub enum Awaited {
+pub(crate) enum Awaited {
     /// `OK` and the cluster id.
     Created,
     /// The member id, the cluster id, the members and the cluster key.
@@ -38,7 +38,7 @@ pub enum Awaited {
 }
 
 /// Sends replies to the net roles, and remembers the clients whose commands are in flight.
-pub struct Answers {
+pub(crate) struct Answers {
     nets: Vec<Mailbox<ToNet>>,
     configurations: Vec<(Admin, Index, Awaited)>,
     transfers: Vec<Admin>,
@@ -46,42 +46,42 @@ pub struct Answers {
 }
 
 impl Answers {
-    pub fn new(nets: Vec<Mailbox<ToNet>>) -> Self {
+    pub(crate) fn new(nets: Vec<Mailbox<ToNet>>) -> Self {
         Self { nets, configurations: Vec::new(), transfers: Vec::new(), joins: Vec::new() }
     }
 
     /// Tells the net role that this client's attachments have been pre-replicated.
-    pub fn handed_out(&self, client: ClientHandle) {
+    pub(crate) fn handed_out(&self, client: ClientHandle) {
         self.nets[usize::from(client.stream)].send(ToNet::HandedOut(client.connection));
     }
 
-    pub fn await_configuration(&mut self, admin: Admin, index: Index, awaited: Awaited) {
+    pub(crate) fn await_configuration(&mut self, admin: Admin, index: Index, awaited: Awaited) {
         self.configurations.push((admin, index, awaited));
     }
 
-    pub fn await_transfer(&mut self, admin: Admin) {
+    pub(crate) fn await_transfer(&mut self, admin: Admin) {
         self.transfers.push(admin);
     }
 
-    pub fn await_join(&mut self, admin: Admin) {
+    pub(crate) fn await_join(&mut self, admin: Admin) {
         self.joins.push(admin);
     }
 
-    pub fn ok(&self, admin: Admin) {
+    pub(crate) fn ok(&self, admin: Admin) {
         self.answer(admin, Reply::ok);
     }
 
-    pub fn count(&self, admin: Admin, count: usize) {
+    pub(crate) fn count(&self, admin: Admin, count: usize) {
         self.answer(admin, |reply| reply.count(count));
     }
 
-    pub fn error(&self, admin: Admin, text: &str) {
+    pub(crate) fn error(&self, admin: Admin, text: &str) {
         self.answer(admin, |reply| reply.error_text(text));
     }
 
     /// Answers the clients that waited for this committed configuration entry, and those that
     /// waited for one that it has replaced.
-    pub fn configuration_committed(
+    pub(crate) fn configuration_committed(
         &mut self,
         index: Index,
         configuration: &Configuration,
@@ -113,13 +113,13 @@ impl Answers {
     }
 
     /// Fails the commands whose entry is not committed yet, because it may never be.
-    pub fn leadership_lost(&mut self) {
+    pub(crate) fn leadership_lost(&mut self) {
         for (admin, _, _) in std::mem::take(&mut self.configurations) {
             self.error(admin, &NodeRefusal::NotCommitted.to_string());
         }
     }
 
-    pub fn transfer_ended(&mut self, end: Result<(), TransferError>) {
+    pub(crate) fn transfer_ended(&mut self, end: Result<(), TransferError>) {
         for admin in std::mem::take(&mut self.transfers) {
             match &end {
                 Ok(()) => self.ok(admin),
@@ -129,7 +129,7 @@ impl Answers {
     }
 
     /// Notifies the clients of the Sentinel port, which all belong to the first net role.
-    pub fn tell_leader_moved(&self, former: String, leader: String) {
+    pub(crate) fn tell_leader_moved(&self, former: String, leader: String) {
         self.nets[0].send(ToNet::LeaderMoved { former, leader });
     }
 
@@ -138,11 +138,11 @@ impl Answers {
     }
 
     /// The mailbox through which another thread answers this client.
-    pub fn mailbox_of(&self, admin: Admin) -> Mailbox<ToNet> {
+    pub(crate) fn mailbox_of(&self, admin: Admin) -> Mailbox<ToNet> {
         self.nets[usize::from(admin.client.stream)].clone()
     }
 
-    pub fn join_ended(&mut self, end: Result<(), JoinError>) {
+    pub(crate) fn join_ended(&mut self, end: Result<(), JoinError>) {
         for admin in std::mem::take(&mut self.joins) {
             match &end {
                 Ok(()) => self.ok(admin),
@@ -151,7 +151,7 @@ impl Answers {
         }
     }
 
-    pub fn answer(&self, admin: Admin, write: impl FnOnce(&mut Reply)) {
+    pub(crate) fn answer(&self, admin: Admin, write: impl FnOnce(&mut Reply)) {
         admin.answer(&self.nets[usize::from(admin.client.stream)], write);
     }
 }
@@ -179,7 +179,7 @@ fn admitted(
 }
 
 /// The error reply for a failed leadership transfer.
-pub fn transfer_text(error: &TransferError) -> String {
+pub(crate) fn transfer_text(error: &TransferError) -> String {
     match error {
         TransferError::NotLeader { .. } => "ERR not leader".to_owned(),
         TransferError::InProgress => NodeRefusal::TransferInProgress.to_string(),

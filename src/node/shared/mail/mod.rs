@@ -5,18 +5,18 @@
 //! reach `--uncommitted-bytes-max`, and each batch causes a fixed number of messages. Sending
 //! therefore never blocks, and never fails while the node runs.
 
-pub mod admin;
-pub mod node_message;
-pub mod payloads;
+pub(crate) mod admin;
+pub(crate) mod node_message;
+pub(crate) mod payloads;
 pub(crate) mod queued;
 pub(crate) mod sender;
-pub mod survey;
+pub(crate) mod survey;
 
 use std::ops::Range;
 use std::sync::Arc;
 
-pub use self::payloads::moving::Move;
-pub use self::sender::Mailbox;
+pub(crate) use self::payloads::moving::Move;
+pub(crate) use self::sender::Mailbox;
 use crate::backup::cold_start::Inventory;
 use crate::base::attachment::Attachment;
 use crate::base::limits::REPLIES_KEPT_BYTES;
@@ -51,7 +51,7 @@ use crate::node::shared::mail::payloads::membership::Standing;
 use crate::node::shared::mail::payloads::transfer::Sent;
 use crate::node::shared::mail::payloads::transfer::Units;
 use crate::node::shared::mail::payloads::transfer::{FromReplica, ToReplica};
-pub use crate::node::shared::mail::queued::Queued;
+pub(crate) use crate::node::shared::mail::queued::Queued;
 use crate::node::shared::mail::survey::{Response, Survey};
 use crate::node::shared::stats::monitor::Lines;
 use crate::node::shared::stats::report::{EngineReport, RaftReport};
@@ -59,13 +59,13 @@ use crate::shard::Shard;
 
 /// A client of a net role. Valid as long as its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ClientHandle {
-    pub stream: Stream,
-    pub connection: Connection,
+pub(crate) struct ClientHandle {
+    pub(crate) stream: Stream,
+    pub(crate) connection: Connection,
 }
 
 /// Messages to the raft role.
-pub enum ToRaft {
+pub(crate) enum ToRaft {
     /// The writes of a pass, to be committed.
     Submit { stream: Stream, ticket: Ticket, payload: Payload },
     /// Pre-replicate these attachments to the other members before their batch is submitted;
@@ -122,7 +122,7 @@ pub enum ToRaft {
 }
 
 /// The outcome of applying the rest of the log in a forked copy of this process.
-pub enum DryRun {
+pub(crate) enum DryRun {
     Survived,
     /// The copy crashed at this entry, and in this request if it was running one.
     Crashed(Index, Option<crate::engine::state::quarantine::Request>),
@@ -134,18 +134,18 @@ pub enum DryRun {
 
 /// The results so far of polling the nodes listed in `--peers`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Listed {
+pub(crate) struct Listed {
     /// The nodes without a cluster, this one included.
-    pub seen: Vec<FreshNode>,
+    pub(crate) seen: Vec<FreshNode>,
     /// A listed node belongs to a cluster, or a cluster member has connected to this node.
-    pub sees_cluster: bool,
+    pub(crate) sees_cluster: bool,
     /// This node wants to join a cluster, because of its options or because a member has connected
     /// to it.
-    pub is_looking: bool,
+    pub(crate) is_looking: bool,
     /// No reachable node has data, so this one waits for the others or for an operator.
-    pub waits_for_others: bool,
+    pub(crate) waits_for_others: bool,
     /// Why this node is not in a cluster yet, for the operator.
-    pub waiting: String,
+    pub(crate) waiting: String,
     /// Published together with `seen`, so that no node agrees on the list without knowing it.
     pub(crate) file: LoadFile,
     pub(crate) inventory: Option<Arc<Inventory>>,
@@ -156,7 +156,7 @@ pub struct Listed {
 /// Whether a listed node has a file for `--load`. It is checked only once: if it could change, two
 /// nodes might each find that they are the first to have the file. The greatest value is loaded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum LoadFile {
+pub(crate) enum LoadFile {
     #[default]
     NotConfigured,
     Missing,
@@ -169,7 +169,7 @@ pub enum LoadFile {
 
 /// The raft role's instructions to the apply role for building a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MakingOrder {
+pub(crate) enum MakingOrder {
     /// Start a snapshot of the current state, aborting any that is in progress. `given_up` counts
     /// the consecutive snapshots that exceeded the copy-on-write limit.
     Begin { given_up: u32 },
@@ -181,7 +181,7 @@ pub enum MakingOrder {
 
 /// The apply role's progress in building a snapshot.
 #[derive(Debug, PartialEq, Eq)]
-pub enum MakingNews {
+pub(crate) enum MakingNews {
     /// The snapshot holds the state after `last_index`. No chunk is built before a grant.
     Begun { last_index: Index },
     /// The next chunks.
@@ -197,7 +197,7 @@ pub enum MakingNews {
 
 /// The apply role's progress in reading a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SnapshotProgress {
+pub(crate) enum SnapshotProgress {
     Reading,
     /// The whole snapshot is read, and its state is ready to be installed.
     Complete {
@@ -207,17 +207,17 @@ pub enum SnapshotProgress {
 
 /// The answer of a cluster that admits a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Admission {
-    pub cluster: ClusterId,
-    pub member: MemberId,
+pub(crate) struct Admission {
+    pub(crate) cluster: ClusterId,
+    pub(crate) member: MemberId,
     /// The members at admission: id and peer address.
-    pub peers: Vec<(MemberId, String)>,
+    pub(crate) peers: Vec<(MemberId, String)>,
     /// `None` if the cluster's level does not require a key yet.
-    pub key: Option<ClusterKey>,
+    pub(crate) key: Option<ClusterKey>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum JoinError {
+pub(crate) enum JoinError {
     #[error("not admitted to a cluster in {rounds} rounds: {reason}")]
     NotAdmitted { rounds: u64, reason: String },
     #[error("failed to connect to cluster for join, please check logs")]
@@ -231,7 +231,7 @@ pub enum JoinError {
 
 /// Administrators' commands, named as in RedisRaft.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AdminCommand {
+pub(crate) enum AdminCommand {
     /// RAFT.CLUSTER INIT `[id]` `[NOW]`. NOW bootstraps even if a running cluster still expects a
     /// member at this address.
     Init { cluster: Option<ClusterId>, at_once: bool },
@@ -283,14 +283,14 @@ pub enum AdminCommand {
 
 /// The client address of the member that FAILOVER should make the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FailoverTarget {
-    pub host: String,
-    pub port: i64,
+pub(crate) struct FailoverTarget {
+    pub(crate) host: String,
+    pub(crate) port: i64,
 }
 
 /// Messages to the apply role.
 #[non_exhaustive]
-pub enum ToApply {
+pub(crate) enum ToApply {
     /// One pass of a net role, in ticket order. It always arrives before the raft role's decision
     /// on that ticket.
     Pending(Box<Pending>),
@@ -355,31 +355,31 @@ pub enum ToApply {
 
 /// A client that waits for a report on the node.
 #[derive(Clone, Copy, Debug)]
-pub struct ReportRequest {
-    pub client: ClientHandle,
+pub(crate) struct ReportRequest {
+    pub(crate) client: ClientHandle,
 }
 
 /// The commands that one net role has parsed in one pass, in the order in which they must be
 /// answered.
 #[derive(Default)]
-pub struct Pending {
-    pub stream: Stream,
-    pub ticket: Ticket,
-    pub wants: Wants,
+pub(crate) struct Pending {
+    pub(crate) stream: Stream,
+    pub(crate) ticket: Ticket,
+    pub(crate) wants: Wants,
     /// Its clients have no commands in earlier passes, so it may be answered before those.
-    pub is_independent: bool,
+    pub(crate) is_independent: bool,
     /// The raft role knows nothing of its reads, because a lease probably covers them.
     pub(crate) tries_lease: bool,
     /// Runs of commands to be answered, in order.
-    pub steps: Vec<Step>,
+    pub(crate) steps: Vec<Step>,
     /// The commands that only read, in the order of their steps.
-    pub reads: Batch,
+    pub(crate) reads: Batch,
     /// Replies that the net role has already made, in the order of their steps.
-    pub canned: Vec<u8>,
+    pub(crate) canned: Vec<u8>,
     /// Closed sessions that this pass reports to all nodes, in [`Source::Quiet`] steps.
-    pub ended: Vec<Ended>,
+    pub(crate) ended: Vec<Ended>,
     /// Undelivered elements that this pass puts back, in [`Source::Quiet`] steps.
-    pub returned: Vec<Undelivered>,
+    pub(crate) returned: Vec<Undelivered>,
     /// Its events of remote sessions that are logged again if it is aborted.
     pub(crate) session_events: Vec<Event>,
     /// Subscription changes that take effect at its turn, even if it is aborted.
@@ -397,33 +397,33 @@ pub struct Pending {
     /// `None` until memory has been too tight to do without it.
     pub(crate) parking: Option<Box<Parking>>,
     /// The pass proposes keys to evict.
-    pub evicts: bool,
+    pub(crate) evicts: bool,
     /// The pass has a RAFT.COMPRESS of this node.
     pub(crate) compresses: bool,
     /// The pass proposes imported commands.
-    pub imports: bool,
+    pub(crate) imports: bool,
     /// The pass proposes subscription reports or messages to other nodes.
-    pub has_client_news: bool,
+    pub(crate) has_client_news: bool,
     /// Push messages of some of its clients wait for its replies.
-    pub defers_pushes: bool,
+    pub(crate) defers_pushes: bool,
     /// Bytes of the batch, as counted against `uncommitted-bytes-max`.
-    pub bytes: usize,
+    pub(crate) bytes: usize,
     /// The part of `bytes` that is writes, other than evictions.
-    pub write_bytes: usize,
+    pub(crate) write_bytes: usize,
     /// The most reply bytes that one client can get from this pass; 0 for no limit. It is the hard
     /// output buffer limit, beyond which the client is disconnected anyway.
-    pub reply_bytes_max: usize,
+    pub(crate) reply_bytes_max: usize,
     /// When the pass was submitted, in nanoseconds; 0 if its writes are not timed.
-    pub submitted: u64,
+    pub(crate) submitted: u64,
     /// Reused buffers: the replies, and the segments that divide them among the clients.
-    pub replied: Vec<u8>,
-    pub segments: Vec<Segment>,
+    pub(crate) replied: Vec<u8>,
+    pub(crate) segments: Vec<Segment>,
 }
 
 impl Pending {
     /// Extends the last step or starts a new one. Returns the number of steps started: 0 or 1.
     #[inline]
-    pub fn add_step(
+    pub(crate) fn add_step(
         &mut self,
         connection: Connection,
         protocol: Protocol,
@@ -445,7 +445,7 @@ impl Pending {
 
     /// Lets the apply role defer the reads of the last step ([`Step::may_stay`]).
     #[inline]
-    pub fn allow_deferral(&mut self) {
+    pub(crate) fn allow_deferral(&mut self) {
         if let Some(last) = self.steps.last_mut() {
             last.may_stay = true;
         }
@@ -453,17 +453,17 @@ impl Pending {
 
     /// The size of its reads and canned replies.
     #[inline]
-    pub fn own_bytes(&self) -> usize {
+    pub(crate) fn own_bytes(&self) -> usize {
         self.reads.bytes() + self.canned.len()
     }
 
     /// Returns an empty reply that writes into the reused buffer.
-    pub fn reply_room(&mut self) -> Reply {
+    pub(crate) fn reply_room(&mut self) -> Reply {
         Reply::borrowing(std::mem::take(&mut self.replied))
     }
 
     /// Takes the reply buffers back for reuse, once they have been sent.
-    pub fn keep_room(&mut self, mut bytes: Vec<u8>, mut segments: Vec<Segment>) {
+    pub(crate) fn keep_room(&mut self, mut bytes: Vec<u8>, mut segments: Vec<Segment>) {
         bytes.clear();
         segments.clear();
         self.segments = segments;
@@ -473,7 +473,7 @@ impl Pending {
     }
 
     /// Empties the vectors and keeps their capacity.
-    pub fn recycle(&mut self) {
+    pub(crate) fn recycle(&mut self) {
         self.steps.clear();
         self.reads.clear();
         self.canned.clear();
@@ -497,15 +497,15 @@ impl Pending {
 #[derive(Default)]
 pub(crate) struct Parking {
     /// The positions of steps whose client submits nothing more until they are answered, ascending.
-    pub sealed_steps: Vec<usize>,
-    pub grants: Vec<Queued<(Connection, Grant)>>,
+    pub(crate) sealed_steps: Vec<usize>,
+    pub(crate) grants: Vec<Queued<(Connection, Grant)>>,
     /// From the apply role: the clients whose [`Undone`] reads need this much memory.
-    pub parked: Vec<(Connection, usize)>,
+    pub(crate) parked: Vec<(Connection, usize)>,
 }
 
 /// The condition under which a pass may run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Wants {
+pub(crate) enum Wants {
     /// Its entry is committed.
     #[default]
     Commit,
@@ -517,17 +517,17 @@ pub enum Wants {
 
 /// `count` consecutive commands of one client.
 #[derive(Clone, Copy, Debug)]
-pub struct Step {
-    pub connection: Connection,
-    pub protocol: Protocol,
-    pub source: Source,
+pub(crate) struct Step {
+    pub(crate) connection: Connection,
+    pub(crate) protocol: Protocol,
+    pub(crate) source: Source,
     /// The number of commands, or the number of bytes for canned replies.
-    pub count: u32,
+    pub(crate) count: u32,
     /// The client tracks the keys that these commands read.
-    pub tracks: bool,
+    pub(crate) tracks: bool,
     /// These reads may be deferred ([`Undone`]), because the client's only later commands are reads
     /// in the same pass.
-    pub may_stay: bool,
+    pub(crate) may_stay: bool,
 }
 
 impl Step {
@@ -541,7 +541,7 @@ impl Step {
 
 /// Where the commands of a step are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Source {
+pub(crate) enum Source {
     /// In the log entry.
     Entry,
     /// In [`Pending::reads`].
@@ -554,16 +554,16 @@ pub enum Source {
 
 /// A closed session. All nodes drop its watches and blocked commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ended {
-    pub session: u64,
+pub(crate) struct Ended {
+    pub(crate) session: u64,
     /// Retry the report if its pass is aborted, because a leftover session would do harm.
-    pub insists: bool,
-    pub locks: HeldLocks,
+    pub(crate) insists: bool,
+    pub(crate) locks: HeldLocks,
 }
 
 /// What the end of a session does to its locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HeldLocks {
+pub(crate) enum HeldLocks {
     /// Nothing: the session holds no locks, or its connection stays open.
     Stay,
     /// The locks that are bound to the connection are released.
@@ -575,46 +575,31 @@ pub enum HeldLocks {
 
 /// Elements that were popped for a blocked client that has disconnected. All nodes put them back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Undelivered {
-    pub session: u64,
+pub(crate) struct Undelivered {
+    pub(crate) session: u64,
     /// The entry that unblocked the client.
-    pub index: u64,
+    pub(crate) index: u64,
 }
 
 /// The decisions of consensus in one pass.
 #[derive(Default)]
-pub struct Run {
-    pub committed: Vec<Committed>,
-    pub reads: Vec<ReadReady>,
-    pub given_up: Vec<GivenUp>,
-    /// Unused; see [`ToApply::Lease`].
-    pub leased: Option<LeasedReads>,
+pub(crate) struct Run {
+    pub(crate) committed: Vec<Committed>,
+    pub(crate) reads: Vec<ReadReady>,
+    pub(crate) given_up: Vec<GivenUp>,
     /// Clients that were unblocked by entries up to this index may be sent their elements.
-    pub settled: Index,
+    pub(crate) settled: Index,
 }
 
 impl Run {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.committed.is_empty() && self.reads.is_empty() && self.given_up.is_empty()
     }
 }
 
-/// Unused, and kept for compatibility.
-pub struct LeasedReads {
-    pub passes: Vec<(Stream, Ticket)>,
-    /// No later entry was committed when they arrived.
-    pub through: Index,
-    /// The uncommitted entries up to `through`, except those that an earlier run listed.
-    pub pending: Vec<Entry>,
-    /// The entries that earlier runs listed may have been replaced.
-    pub is_new_term: bool,
-    /// An estimate of the leader's log clock.
-    pub at_ms: Millis,
-}
-
 /// Messages to a net role.
 #[non_exhaustive]
-pub enum ToNet {
+pub(crate) enum ToNet {
     Replies(Box<Replies>),
     /// Raft has aborted this pass.
     Aborted(Box<Pending>, GiveUpReason),
@@ -629,9 +614,9 @@ pub enum ToNet {
     SharedReply(Connection, SharedBytes),
     /// Commands of its clients that were slow or had large replies.
     Notable(Vec<(Connection, Notable)>),
-    /// MONITOR lines for the commands that its clients' scripts have run. Empty if some lines were
+    /// MONITOR lines for the commands that a client's script has run. Empty if some lines were
     /// dropped.
-    ScriptLines(Vec<u8>),
+    ScriptLines(Connection, Vec<u8>),
     /// Commands that scripts of its clients were denied.
     ScriptDenials(Vec<(Connection, ScriptDenial)>),
     /// MONITOR lines for its monitoring clients.
@@ -709,49 +694,47 @@ pub enum ToNet {
     WithdrawPressure(MemberId),
     Move(Box<Move>),
     Stop,
-    /// Like [`ToNet::ScriptLines`], for one client.
-    ScriptLinesOf(Connection, Vec<u8>),
     /// Each script that has run, with its client and the MONITOR lines of its calls, if any.
     ScriptsRan(Vec<(Connection, Vec<u8>)>),
 }
 
 /// The replies to one [`Pending`], which comes back to have its buffers reused.
-pub struct Replies {
+pub(crate) struct Replies {
     /// The pass was aborted, so its commands are not known to have run.
-    pub given_up: bool,
-    pub bytes: Vec<u8>,
+    pub(crate) given_up: bool,
+    pub(crate) bytes: Vec<u8>,
     /// Large values that are spliced into `bytes` without copying.
-    pub lent: Vec<Lent>,
-    pub segments: Vec<Segment>,
-    pub undone: Vec<Undone>,
+    pub(crate) lent: Vec<Lent>,
+    pub(crate) segments: Vec<Segment>,
+    pub(crate) undone: Vec<Undone>,
     /// The messages that the pass has published to clients of its net role.
-    pub published: Option<Box<Queued<Published>>>,
-    pub pending: Pending,
+    pub(crate) published: Option<Box<Queued<Published>>>,
+    pub(crate) pending: Pending,
 }
 
 /// A client's last commands in a pass, deferred because its unread replies have reached their
 /// limit, its time slice is over, or the next reply does not fit.
-pub struct Undone {
-    pub connection: Connection,
-    pub steps: Vec<Step>,
+pub(crate) struct Undone {
+    pub(crate) connection: Connection,
+    pub(crate) steps: Vec<Step>,
     /// As in [`Pending`].
-    pub reads: Batch,
-    pub canned: Vec<u8>,
+    pub(crate) reads: Batch,
+    pub(crate) canned: Vec<u8>,
 }
 
 impl Undone {
-    pub fn new(connection: Connection) -> Self {
+    pub(crate) fn new(connection: Connection) -> Self {
         Self { connection, steps: Vec::new(), reads: Batch::default(), canned: Vec::new() }
     }
 
     /// Adds the commands of a step, taking them from the front of `reads`.
-    pub fn add_reads(&mut self, step: Step, reads: &mut Prefetched<'_>) {
+    pub(crate) fn add_reads(&mut self, step: Step, reads: &mut Prefetched<'_>) {
         reads.move_next(step.count as usize, &mut self.reads);
         self.steps.push(step);
     }
 
     /// Bytes that it holds.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.reads.bytes() + self.canned.len()
     }
 }
@@ -759,15 +742,15 @@ impl Undone {
 /// The part of [`Replies`] that belongs to one client: the next `len` bytes, with the values
 /// spliced into them, which answer `steps` of its steps.
 #[derive(Clone, Copy, Debug)]
-pub struct Segment {
-    pub connection: Connection,
-    pub steps: u32,
-    pub len: usize,
+pub(crate) struct Segment {
+    pub(crate) connection: Connection,
+    pub(crate) steps: u32,
+    pub(crate) len: usize,
     /// The replies exceeded [`Pending::reply_bytes_max`] and are incomplete.
-    pub cut: bool,
+    pub(crate) cut: bool,
     /// The client is blocked on its last command, which has no reply yet and is not counted in
     /// `steps`.
-    pub waits: bool,
+    pub(crate) waits: bool,
 }
 
 impl Segment {
@@ -788,4 +771,4 @@ impl Segment {
 }
 
 /// Invalidations, each with its tracking client.
-pub type Invalidations = Vec<(Subscriber, Invalidation)>;
+pub(crate) type Invalidations = Vec<(Subscriber, Invalidation)>;

@@ -20,7 +20,7 @@ use crate::numbers::{MemberId, Stream};
 const ANNOUNCEMENT: &[u8] = b"\xffclient sources\xff";
 
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-pub enum NodeMessage {
+pub(crate) enum NodeMessage {
     Survey(SurveyId, Survey),
     /// A part of one net role's response. The last part has the number of its node's net roles.
     Response {
@@ -43,18 +43,18 @@ pub enum NodeMessage {
 
 /// Identifies a survey among those of one node.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SurveyId {
-    pub net: Stream,
-    pub number: u64,
+pub(crate) struct SurveyId {
+    pub(crate) net: Stream,
+    pub(crate) number: u64,
 }
 
 impl NodeMessage {
-    pub fn encode(&self) -> AlignedVec {
+    pub(crate) fn encode(&self) -> AlignedVec {
         rkyv::to_bytes::<Error>(self).expect("invariant: it holds only numbers and vectors")
     }
 
     /// The bytes are untrusted, since an administrator can call RAFT.SEND.
-    pub fn decode(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         if bytes.starts_with(ANNOUNCEMENT) {
             return None;
         }
@@ -66,27 +66,27 @@ impl NodeMessage {
 
 /// The other members of the cluster, as the raft role has last seen them.
 #[derive(Default)]
-pub struct OtherMembers(Mutex<Vec<OtherMember>>);
+pub(crate) struct OtherMembers(Mutex<Vec<OtherMember>>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OtherMember {
-    pub id: MemberId,
+pub(crate) struct OtherMember {
+    pub(crate) id: MemberId,
     /// Directly or through a relay.
-    pub is_reachable: bool,
+    pub(crate) is_reachable: bool,
     /// It is not still joining.
-    pub may_serve: bool,
+    pub(crate) may_serve: bool,
     /// It has been heard from within an election timeout, or has a relay.
     pub(crate) is_heard: bool,
 }
 
 impl OtherMembers {
-    pub fn set(&self, members: impl Iterator<Item = OtherMember>) {
+    pub(crate) fn set(&self, members: impl Iterator<Item = OtherMember>) {
         let mut known = lock(&self.0);
         known.clear();
         known.extend(members);
     }
 
-    pub fn get(&self) -> Vec<OtherMember> {
+    pub(crate) fn get(&self) -> Vec<OtherMember> {
         lock(&self.0).clone()
     }
 }

@@ -12,24 +12,24 @@ pub(crate) struct ReadyFlag(Arc<AtomicBool>);
 
 impl ReadyFlag {
     #[inline]
-    pub fn set(&self) {
+    pub(crate) fn set(&self) {
         self.0.store(true, Release);
     }
 
     #[inline]
-    pub fn is_set(&self) -> bool {
+    pub(crate) fn is_set(&self) -> bool {
         self.0.load(Relaxed)
     }
 
     /// Clears the flag. If it was set, the role must read its mailbox afterwards.
     #[inline]
-    pub fn take(&self) -> bool {
+    pub(crate) fn take(&self) -> bool {
         self.is_set() && self.0.swap(false, Acquire)
     }
 }
 
 /// A sender to one role. It rings the doorbell of the role's core if the sender is on another one.
-pub struct Mailbox<T> {
+pub(crate) struct Mailbox<T> {
     sender: flume::Sender<T>,
     ready: ReadyFlag,
     doorbell: Option<Doorbell>,
@@ -43,7 +43,7 @@ impl<T> Clone for Mailbox<T> {
 }
 
 impl<T> Mailbox<T> {
-    pub fn new(sender: flume::Sender<T>, doorbell: Option<Doorbell>) -> Self {
+    pub(crate) fn new(sender: flume::Sender<T>, doorbell: Option<Doorbell>) -> Self {
         Self { sender, ready: ReadyFlag::default(), doorbell }
     }
 
@@ -51,7 +51,7 @@ impl<T> Mailbox<T> {
         Self { ready, ..self }
     }
 
-    pub fn send(&self, message: T) {
+    pub(crate) fn send(&self, message: T) {
         self.send_without_waking(message);
         self.ready.set();
         if let Some(doorbell) = &self.doorbell {

@@ -11,14 +11,14 @@ use crate::numbers::{MemberId, Millis};
 
 /// The nodes whose clients a command covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scope {
+pub(crate) enum Scope {
     Node,
     Cluster,
 }
 
 /// What each net role does with its clients.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-pub enum Survey {
+pub(crate) enum Survey {
     /// CLIENT LIST
     List(ClientFilter),
     /// CLIENT KILL
@@ -35,21 +35,21 @@ pub enum Survey {
 
 /// Selects the clients that meet all its conditions. No two conditions are of the same kind.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
-pub struct ClientFilter {
-    pub conditions: Vec<Condition>,
+pub(crate) struct ClientFilter {
+    pub(crate) conditions: Vec<Condition>,
     /// SKIPME: the id of a client that is never selected.
-    pub except: Option<u64>,
+    pub(crate) except: Option<u64>,
 }
 
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-pub struct Condition {
-    pub is_negated: bool,
-    pub property: Property,
+pub(crate) struct Condition {
+    pub(crate) is_negated: bool,
+    pub(crate) property: Property,
 }
 
 /// Something that is true of some clients.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-pub enum Property {
+pub(crate) enum Property {
     /// Has one of these ids, which are sorted.
     Id(Vec<u64>),
     /// `None` is the type `master`. No client has it, because the link to an import source is not a
@@ -77,7 +77,7 @@ pub enum Property {
 
 /// The client classes of Redis that exist in Mayfly.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClientClass {
+pub(crate) enum ClientClass {
     Normal,
     /// Subscribed to something.
     Pubsub,
@@ -87,7 +87,7 @@ pub enum ClientClass {
 
 /// How CLIENT KILL is answered.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum KillReply {
+pub(crate) enum KillReply {
     /// The number of matching clients.
     #[default]
     Count,
@@ -97,28 +97,28 @@ pub enum KillReply {
 
 /// What one net role has found.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
-pub struct Response {
+pub(crate) struct Response {
     /// The lines of CLIENT LIST.
-    pub lines: Vec<u8>,
+    pub(crate) lines: Vec<u8>,
     /// There were too many lines to send to another node.
-    pub is_too_long: bool,
-    pub matched: u64,
-    pub found: Option<Subscriber>,
+    pub(crate) is_too_long: bool,
+    pub(crate) matched: u64,
+    pub(crate) found: Option<Subscriber>,
 }
 
 /// The sum of the responses to a survey.
 #[derive(Debug, Default)]
-pub struct Findings {
-    pub sum: Response,
+pub(crate) struct Findings {
+    pub(crate) sum: Response,
     /// The member that has the client `sum.found`, unless that is this node.
-    pub found_at: Option<MemberId>,
+    pub(crate) found_at: Option<MemberId>,
     /// The members that did not respond in time, except those that are known to be down.
-    pub missing: Vec<MemberId>,
+    pub(crate) missing: Vec<MemberId>,
 }
 
 impl ClientFilter {
     /// The ids to which the filter is restricted, if any.
-    pub fn ids(&self) -> Option<&[u64]> {
+    pub(crate) fn ids(&self) -> Option<&[u64]> {
         self.conditions.iter().find_map(|condition| match &condition.property {
             Property::Id(ids) if !condition.is_negated => Some(&ids[..]),
             _ => None,
@@ -128,7 +128,7 @@ impl ClientFilter {
 
 impl Findings {
     /// Adds a response from another member, or from this node.
-    pub fn add(&mut self, member: Option<MemberId>, mut response: Response) {
+    pub(crate) fn add(&mut self, member: Option<MemberId>, mut response: Response) {
         self.sum.lines.append(&mut response.lines);
         self.sum.is_too_long |= response.is_too_long;
         self.sum.matched = self.sum.matched.saturating_add(response.matched);

@@ -16,7 +16,7 @@ pub(crate) enum Credential {
 }
 
 impl Credential {
-    pub fn is_valid_for(&self, user: &User) -> bool {
+    pub(crate) fn is_valid_for(&self, user: &User) -> bool {
         match self {
             Self::None => user.admits_anyone(),
             Self::Password(hash) => user.admits_hash(hash),
@@ -24,7 +24,7 @@ impl Credential {
         }
     }
 
-    pub fn encode(&self) -> &[u8] {
+    pub(crate) fn encode(&self) -> &[u8] {
         match self {
             Self::None => b"",
             Self::Password(hash) => hash,
@@ -32,7 +32,7 @@ impl Credential {
         }
     }
 
-    pub fn decode(bytes: &[u8]) -> Self {
+    pub(crate) fn decode(bytes: &[u8]) -> Self {
         match bytes {
             CERTIFICATE => Self::Certificate,
             _ => bytes.try_into().map_or(Self::None, Self::Password),

@@ -36,18 +36,18 @@ const GO_REDIS: &[u8] = b"go-redis";
 
 /// The state of a client that has turned notifications on.
 #[derive(Clone, Debug)]
-pub struct Maintenance {
+pub(crate) struct Maintenance {
     /// False for the endpoint type `none`.
-    pub wants_endpoint: bool,
+    pub(crate) wants_endpoint: bool,
     /// The database and the user at the end of the client's handshake.
-    pub database: u8,
-    pub user: Vec<u8>,
-    pub is_notified: bool,
+    pub(crate) database: u8,
+    pub(crate) user: Vec<u8>,
+    pub(crate) is_notified: bool,
 }
 
 /// What a stopping node does about a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Notice<'a> {
+pub(crate) enum Notice<'a> {
     /// Nothing: the connection is closed like any other.
     Never,
     /// It is notified after its transaction.

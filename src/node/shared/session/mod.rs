@@ -27,9 +27,9 @@ use crate::numbers::Millis;
 pub(crate) use credential::Credential;
 use maintenance::Maintenance;
 use replica::Replica;
-pub use subscriptions::Subscriptions;
-pub use tracking::Tracking;
-pub use transaction::{LocalCommand, LocalWork, Transaction, is_never_queued, may_write};
+pub(crate) use subscriptions::Subscriptions;
+pub(crate) use tracking::Tracking;
+pub(crate) use transaction::{LocalCommand, LocalWork, Transaction, is_never_queued, may_write};
 pub(crate) use transaction::{changes_users, is_acl_setting};
 
 const LOGGED_NAME_BYTES_MAX: usize = 256;
@@ -39,7 +39,7 @@ pub(crate) const FORWARDED_LIBRARY: &[u8] = b"mayfly-forwarded";
 
 /// The port that a client has connected to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ListenerKind {
+pub(crate) enum ListenerKind {
     /// The client port.
     Data,
     /// The discovery port, for clients of Redis Sentinel.
@@ -48,79 +48,79 @@ pub enum ListenerKind {
 
 /// The state of a client's connection, as set by its commands.
 #[derive(Clone, Debug)]
-pub struct Session {
-    pub id: u64,
-    pub face: ListenerKind,
-    pub peer: SocketAddr,
-    pub local: SocketAddr,
+pub(crate) struct Session {
+    pub(crate) id: u64,
+    pub(crate) face: ListenerKind,
+    pub(crate) peer: SocketAddr,
+    pub(crate) local: SocketAddr,
     /// The socket's file descriptor, for CLIENT LIST; -1 for a thread of this node.
     pub(crate) fd: i32,
     /// The path of the Unix socket, if the client connected through it.
-    pub unix_path: Option<Box<str>>,
+    pub(crate) unix_path: Option<Box<str>>,
     /// The kind of its port, if that is not the one that the node advertises.
     pub(crate) other_port: Option<PortKind>,
-    pub database: u8,
-    pub protocol: Protocol,
-    pub authenticated: bool,
+    pub(crate) database: u8,
+    pub(crate) protocol: Protocol,
+    pub(crate) authenticated: bool,
     /// How and when it has last logged in.
     pub(crate) credential: Credential,
     pub(crate) logged_in_at_ms: Millis,
     /// The client has passed peer authentication, so it may send the commands of nodes.
     pub(crate) is_peer: bool,
     /// Its proof is one that only nodes of this cluster have, so the ACL does not apply to it.
-    pub is_node: bool,
+    pub(crate) is_node: bool,
     /// It deals with this shard alone, even under `plain-clients`.
     pub(crate) is_direct: bool,
     /// For a remote session, the id of the client whose requests it runs.
     pub(crate) forwarded_for: Option<u64>,
     /// The user of this client. It is the default user until the client has authenticated.
-    pub user: Arc<User>,
+    pub(crate) user: Arc<User>,
     /// The user has ACL restrictions, so each command must be checked.
-    pub is_restricted: bool,
+    pub(crate) is_restricted: bool,
     /// The user for the next script, followed by the commands that `rename-command` hides from it.
-    pub script_user: Option<Arc<[u8]>>,
-    pub name: Vec<u8>,
-    pub library_name: Vec<u8>,
-    pub library_version: Vec<u8>,
+    pub(crate) script_user: Option<Arc<[u8]>>,
+    pub(crate) name: Vec<u8>,
+    pub(crate) library_name: Vec<u8>,
+    pub(crate) library_version: Vec<u8>,
     /// CLIENT NO-EVICT: the client is exempt from eviction under `maxmemory-clients`.
-    pub no_evict: bool,
+    pub(crate) no_evict: bool,
     /// CLIENT NO-TOUCH: reads by this client do not update the LRU and LFU data of keys.
-    pub no_touch: bool,
-    pub connected_at_ms: Millis,
-    pub active_at_ms: Millis,
+    pub(crate) no_touch: bool,
+    pub(crate) connected_at_ms: Millis,
+    pub(crate) active_at_ms: Millis,
     /// The last command, for CLIENT LIST.
-    pub last_command: Option<CommandId>,
+    pub(crate) last_command: Option<CommandId>,
     /// The last subcommand and its container. Valid only while `last_command` is that container.
     pub(crate) last_subcommand: Option<(NodeCommand, &'static str)>,
-    pub commands: u64,
+    pub(crate) commands: u64,
     pub(crate) totals: Totals,
     /// The commands queued since MULTI.
-    pub transaction: Option<Box<Transaction>>,
+    pub(crate) transaction: Option<Box<Transaction>>,
     /// The client has watched keys since the last EXEC, DISCARD, UNWATCH or RESET.
-    pub watches: bool,
+    pub(crate) watches: bool,
     /// The hashes of those keys, for CLIENT LIST. Valid only while `watches` is set.
     watched: BTreeSet<u64>,
     /// The client has used LOCK, so closing the connection may have to release locks.
-    pub locks: bool,
+    pub(crate) locks: bool,
     /// The session may have replicated state, which must be removed when it ends.
-    pub is_known: bool,
+    pub(crate) is_known: bool,
     /// The client is blocked in a command such as BLPOP.
-    pub is_blocked: bool,
-    pub subscriptions: Subscriptions,
+    pub(crate) is_blocked: bool,
+    pub(crate) subscriptions: Subscriptions,
     /// The client is in MONITOR mode.
-    pub monitors: bool,
+    pub(crate) monitors: bool,
     /// It also monitors the other nodes.
-    pub monitors_cluster: bool,
+    pub(crate) monitors_cluster: bool,
     /// Set by REPLCONF, SYNC and PSYNC.
-    pub replica: Option<Box<Replica>>,
-    pub replies: ReplyMode,
+    pub(crate) replica: Option<Box<Replica>>,
+    pub(crate) replies: ReplyMode,
     /// CLIENT CAPA redirect: the client accepts redirects. None is ever sent, since every node
     /// serves every key.
-    pub redirects: bool,
+    pub(crate) redirects: bool,
     /// Set by CLIENT MAINT_NOTIFICATIONS ON.
     pub(crate) maintenance: Option<Box<Maintenance>>,
     /// The mode that CLIENT TRACKING has set.
-    pub tracking: Option<Box<Tracking>>,
+    pub(crate) tracking: Option<Box<Tracking>>,
     /// `tracking` has changed, and the apply role has not been notified yet.
     pub(crate) tracking_changed: bool,
 }
@@ -128,14 +128,14 @@ pub struct Session {
 /// The traffic of a connection, for CLIENT LIST.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Totals {
-    pub received_bytes: u64,
-    pub sent_bytes: u64,
-    pub commands: u64,
+    pub(crate) received_bytes: u64,
+    pub(crate) sent_bytes: u64,
+    pub(crate) commands: u64,
 }
 
 /// The mode that CLIENT REPLY has set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ReplyMode {
+pub(crate) enum ReplyMode {
     #[default]
     On,
     Off,
@@ -146,13 +146,13 @@ pub enum ReplyMode {
 }
 
 impl ReplyMode {
-    pub fn are_dropped(self) -> bool {
+    pub(crate) fn are_dropped(self) -> bool {
         matches!(self, Self::Off | Self::Skipping)
     }
 }
 
 impl Session {
-    pub fn new(
+    pub(crate) fn new(
         id: u64,
         peer: SocketAddr,
         local: SocketAddr,
@@ -209,7 +209,7 @@ impl Session {
     }
 
     /// Formats the peer or local address as Redis does.
-    pub fn shown(&self, end: SocketAddr) -> String {
+    pub(crate) fn shown(&self, end: SocketAddr) -> String {
         self.unix_path.as_ref().map_or_else(|| end.to_string(), |path| format!("{path}:0"))
     }
 
@@ -249,14 +249,14 @@ impl Session {
     }
 
     /// Makes this the client's user.
-    pub fn become_user(&mut self, user: &Arc<User>) {
+    pub(crate) fn become_user(&mut self, user: &Arc<User>) {
         self.is_restricted = !self.is_node && !user.is_unrestricted();
         self.user = Arc::clone(user);
     }
 
     /// The properties of the client that decide how the engine runs this command.
     #[inline]
-    pub fn sender(&self, spec: &CommandSpec) -> Sender<'_> {
+    pub(crate) fn sender(&self, spec: &CommandSpec) -> Sender<'_> {
         let user = self.script_user.as_deref().or(self.is_restricted.then_some(&self.user.name));
         let user = user.filter(|_| spec.runs_script());
         let user = if spec.is_flush() { Some(&*self.user.name) } else { user };

@@ -5,18 +5,18 @@ use crate::node::shared::mail::payloads::transfer::Request;
 
 /// The state of a client that has sent REPLCONF, SYNC or PSYNC.
 #[derive(Clone, Debug, Default)]
-pub struct Replica {
+pub(crate) struct Replica {
     pub(crate) request: Request,
     /// Replication has started: the apply role has the request.
-    pub is_fed: bool,
+    pub(crate) is_fed: bool,
     /// Bytes of replication data queued since the output buffer was last empty.
-    pub queued_bytes: usize,
+    pub(crate) queued_bytes: usize,
     /// An acknowledged offset that has not been reported to the apply role yet.
-    pub reached: Option<u64>,
+    pub(crate) reached: Option<u64>,
 }
 
 impl Session {
-    pub fn is_replica(&self) -> bool {
+    pub(crate) fn is_replica(&self) -> bool {
         self.replica.as_ref().is_some_and(|replica| replica.is_fed)
     }
 }

@@ -10,7 +10,7 @@ use crate::numbers::{Millis, Ticket};
 
 /// The channels, patterns and shard channels that a client is subscribed to.
 #[derive(Clone, Debug, Default)]
-pub struct Subscriptions {
+pub(crate) struct Subscriptions {
     channels: BTreeSet<Vec<u8>>,
     patterns: BTreeSet<Vec<u8>>,
     shards: BTreeSet<Vec<u8>>,
@@ -28,10 +28,10 @@ pub struct Subscriptions {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SubscriptionChange {
-    pub topic: Topic,
-    pub name: Vec<u8>,
-    pub subscribes: bool,
+pub(crate) struct SubscriptionChange {
+    pub(crate) topic: Topic,
+    pub(crate) name: Vec<u8>,
+    pub(crate) subscribes: bool,
 }
 
 impl Subscriptions {
@@ -45,7 +45,7 @@ impl Subscriptions {
         self.bytes
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.channels.is_empty() && self.patterns.is_empty() && self.shards.is_empty()
     }
 
@@ -59,7 +59,7 @@ impl Subscriptions {
         self.ending.take_if(|(last, _)| *last <= ticket);
     }
 
-    pub fn has(&self, topic: Topic, name: &[u8]) -> bool {
+    pub(crate) fn has(&self, topic: Topic, name: &[u8]) -> bool {
         match topic {
             Topic::Channel => self.channels.contains(name),
             Topic::Pattern => self.patterns.contains(name),
@@ -67,7 +67,7 @@ impl Subscriptions {
         }
     }
 
-    pub fn len(&self, topic: Topic) -> usize {
+    pub(crate) fn len(&self, topic: Topic) -> usize {
         match topic {
             Topic::Channel => self.channels.len(),
             Topic::Pattern => self.patterns.len(),
@@ -76,7 +76,7 @@ impl Subscriptions {
     }
 
     /// Ends all subscriptions.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         for topic in Topic::ALL {
             for name in std::mem::take(self.of(topic)) {
                 self.note(topic, name, false);
@@ -103,16 +103,16 @@ impl Subscriptions {
         self.changes.iter().any(|it| !it.subscribes)
     }
 
-    pub fn take_changes(&mut self) -> Vec<SubscriptionChange> {
+    pub(crate) fn take_changes(&mut self) -> Vec<SubscriptionChange> {
         std::mem::take(&mut self.changes)
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (Topic, &[u8])> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Topic, &[u8])> {
         let sets = Topic::ALL.into_iter().zip([&self.channels, &self.patterns, &self.shards]);
         sets.flat_map(|(topic, names)| names.iter().map(move |name| (topic, name.as_slice())))
     }
 
-    pub fn patterns(&self) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn patterns(&self) -> impl Iterator<Item = &[u8]> {
         self.patterns.iter().map(Vec::as_slice)
     }
 
@@ -154,7 +154,7 @@ impl Subscriptions {
 impl Session {
     /// Whether the user has access to all subscribed channels. Messages on the discovery port are
     /// open to everyone.
-    pub fn is_allowed_to_listen(&self) -> bool {
+    pub(crate) fn is_allowed_to_listen(&self) -> bool {
         let Subscriptions { channels, patterns, shards, .. } = &self.subscriptions;
         if self.face == ListenerKind::Discovery {
             return true;
@@ -166,7 +166,7 @@ impl Session {
 
     /// Whether this is a subscribed RESP2 client. It cannot distinguish replies from messages, so
     /// it may send only a few commands.
-    pub fn only_listens(&self) -> bool {
+    pub(crate) fn only_listens(&self) -> bool {
         self.protocol == Protocol::Resp2 && !self.subscriptions.is_empty()
     }
 }

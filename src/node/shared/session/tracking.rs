@@ -12,7 +12,7 @@ use crate::numbers::MemberId;
 
 /// The mode that CLIENT TRACKING ON has set.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Tracking {
+pub(crate) struct Tracking {
     pub(crate) mode: Mode,
     pub(crate) is_noloop: bool,
     /// For [`Mode::Broadcast`]. The empty prefix matches all keys.
@@ -58,7 +58,7 @@ impl Tracking {
     }
 
     /// Whether the keys that the next command reads are tracked.
-    pub fn remembers(&self) -> bool {
+    pub(crate) fn remembers(&self) -> bool {
         match self.mode {
             Mode::Reads => true,
             Mode::OptIn => self.caching == Some(true),
@@ -101,7 +101,7 @@ impl Tracking {
     }
 
     /// The tracking flags of CLIENT LIST, and whether each is set.
-    pub fn marks(&self) -> [(&'static str, bool); 3] {
+    pub(crate) fn marks(&self) -> [(&'static str, bool); 3] {
         [("t", true), ("R", self.is_broken), ("B", self.mode == Mode::Broadcast)]
     }
 }
@@ -109,20 +109,20 @@ impl Tracking {
 impl Session {
     /// Whether the keys that the next command reads are tracked.
     #[inline]
-    pub fn tracks_next(&self) -> bool {
+    pub(crate) fn tracks_next(&self) -> bool {
         self.tracking.as_ref().is_some_and(|tracking| tracking.remembers())
     }
 
     /// The new mode for the apply role, if it has changed since the last call.
     #[inline]
-    pub fn take_tracking_change(&mut self) -> Option<Option<Terms>> {
+    pub(crate) fn take_tracking_change(&mut self) -> Option<Option<Terms>> {
         let has_changed = std::mem::take(&mut self.tracking_changed);
         has_changed.then(|| self.tracking.as_mut().map(|tracking| tracking.take_terms(self.id)))
     }
 
     /// Ends the effect of CLIENT CACHING after a command, or after the whole transaction.
     #[cold]
-    pub fn end_caching(&mut self, command: &[u8]) {
+    pub(crate) fn end_caching(&mut self, command: &[u8]) {
         let is_over = self.transaction.is_none() && !is_keyword(command, "client");
         if let Some(tracking) = self.tracking.as_mut().filter(|_| is_over) {
             tracking.caching = None;
@@ -131,7 +131,7 @@ impl Session {
 
     /// Applies a queued CLIENT CACHING YES to the whole transaction.
     #[cold]
-    pub fn note_queued_caching(&mut self, queued: &[super::LocalCommand]) {
+    pub(crate) fn note_queued_caching(&mut self, queued: &[super::LocalCommand]) {
         let opts_in = |work: &super::LocalWork| match work {
             super::LocalWork::Run { words: argv, .. } => match &argv[..] {
                 [name, subcommand, yes] => {
@@ -151,13 +151,13 @@ impl Session {
         }
     }
 
-    pub fn stop_tracking(&mut self) {
+    pub(crate) fn stop_tracking(&mut self) {
         self.tracking_changed |= self.tracking.take().is_some();
     }
 
     /// Records that the redirect target has disconnected, and writes a push message about it in
     /// RESP3.
-    pub fn break_redirect(&mut self, reply: &mut Reply) {
+    pub(crate) fn break_redirect(&mut self, reply: &mut Reply) {
         let Some(tracking) = &mut self.tracking else { return };
         let Some(redirect) = tracking.redirect else { return };
         tracking.is_broken = true;
@@ -169,13 +169,13 @@ impl Session {
     }
 
     /// The redirect target, if it is a client of another node.
-    pub fn remote_target(&self) -> Option<(MemberId, Subscriber)> {
+    pub(crate) fn remote_target(&self) -> Option<(MemberId, Subscriber)> {
         let redirect = self.tracking.as_ref()?.redirect?;
         Some((redirect.member?, redirect.target))
     }
 
     /// The reply to CLIENT GETREDIR.
-    pub fn redirects_to(&self) -> i64 {
+    pub(crate) fn redirects_to(&self) -> i64 {
         self.tracking.as_ref().map_or(-1, |it| it.redirect.map_or(0, |redirect| redirect.id))
     }
 }

@@ -24,14 +24,14 @@ use crate::engine::state::sharding::Route;
 
 /// A queued command that the node runs itself, after the engine's commands.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LocalCommand {
+pub(crate) struct LocalCommand {
     /// The position among all queued commands.
-    pub place: u32,
-    pub work: LocalWork,
+    pub(crate) place: u32,
+    pub(crate) work: LocalWork,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LocalWork {
+pub(crate) enum LocalWork {
     Run {
         command: NodeCommand,
         words: Vec<Vec<u8>>,
@@ -41,27 +41,27 @@ pub enum LocalWork {
 }
 
 #[derive(Clone, Debug)]
-pub struct Transaction {
+pub(crate) struct Transaction {
     /// The commands for the engine. They become one log entry, or one read.
-    pub commands: Batch,
-    pub count: u32,
-    pub writes: bool,
+    pub(crate) commands: Batch,
+    pub(crate) count: u32,
+    pub(crate) writes: bool,
     /// Whether a command may change data. Scripts that declare themselves read-only do not,
     /// although they go through the log.
-    pub may_change: bool,
+    pub(crate) may_change: bool,
     /// The slot of the queued commands. Only a shard keeps track of it.
     pub(crate) route: Route,
     /// The kinds of queued commands that may be slow, for the net role's time slices.
     pub(crate) slow_kinds: u128,
-    pub asides: Vec<LocalCommand>,
+    pub(crate) asides: Vec<LocalCommand>,
     /// MONITOR needs to know how it has run.
     pub(crate) is_monitored: bool,
     local_bytes: usize,
     bytes_max: usize,
     /// A command was rejected while queuing, so EXEC fails.
-    pub aborted: bool,
+    pub(crate) aborted: bool,
     /// CLIENT NO-TOUCH applies to the transaction's reads.
-    pub is_unnoticed: bool,
+    pub(crate) is_unnoticed: bool,
     /// The positions of the CONFIG SET commands that are queued as RAFT.SETTING, in order.
     config_places: Vec<u32>,
     /// The database that was selected at MULTI.
@@ -69,13 +69,13 @@ pub struct Transaction {
     /// The database that is selected at this point of the queue.
     pub(crate) database: u8,
     /// How many databases can be selected.
-    pub databases: usize,
+    pub(crate) databases: usize,
     /// A queued command changes ACL users.
-    pub changes_users: bool,
+    pub(crate) changes_users: bool,
     /// The user of the client at MULTI.
-    pub user: Arc<User>,
+    pub(crate) user: Arc<User>,
     /// The same as [`super::Session::script_user`].
-    pub script_user: Option<Arc<[u8]>>,
+    pub(crate) script_user: Option<Arc<[u8]>>,
 }
 
 impl super::Session {
@@ -86,7 +86,7 @@ impl super::Session {
 }
 
 /// Whether a command runs at once even after MULTI.
-pub fn is_never_queued(spec: &CommandSpec) -> bool {
+pub(crate) fn is_never_queued(spec: &CommandSpec) -> bool {
     match spec.handler {
         Handler::Session(command) => command != SessionCommand::Unwatch,
         Handler::Node(command) => command == NodeCommand::Quit,
@@ -115,7 +115,7 @@ pub(crate) fn is_acl_setting(name: &[u8]) -> bool {
 }
 
 impl Transaction {
-    pub fn new(database: u8, user: Arc<User>) -> Self {
+    pub(crate) fn new(database: u8, user: Arc<User>) -> Self {
         Self {
             commands: Batch::default(),
             count: 0,
@@ -145,12 +145,12 @@ impl Transaction {
     }
 
     /// The database of the next command to be queued.
-    pub fn database(&self) -> u8 {
+    pub(crate) fn database(&self) -> u8 {
         self.database
     }
 
     /// The size of the queued commands.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.commands.bytes() + self.local_bytes
     }
 
@@ -163,12 +163,15 @@ impl Transaction {
     }
 
     /// The number of queued commands.
-    pub fn queued_count(&self) -> usize {
+    pub(crate) fn queued_count(&self) -> usize {
         self.count as usize + self.asides.len()
     }
 
     /// Checks whether a command is allowed inside a transaction.
-    pub fn check(spec: &'static CommandSpec, arguments: &[&[u8]]) -> Result<(), CommandError> {
+    pub(crate) fn check(
+        spec: &'static CommandSpec,
+        arguments: &[&[u8]],
+    ) -> Result<(), CommandError> {
         let (resolved, _) = resolve(spec, arguments)?;
         if !is_never_queued(spec) && resolved.flags.contains(Flags::NO_MULTI) {
             return Err(CommandError::text("ERR Command not allowed inside a transaction"));
@@ -185,7 +188,7 @@ impl Transaction {
     }
 
     /// Queues a command. Precondition: it has passed [`Self::check`].
-    pub fn queue(&mut self, id: CommandId, argv: &[&[u8]]) -> Result<(), CommandError> {
+    pub(crate) fn queue(&mut self, id: CommandId, argv: &[&[u8]]) -> Result<(), CommandError> {
         // Each argument also needs a length field.
         let bytes = argv.iter().map(|argument| argument.len() + size_of::<u64>()).sum::<usize>();
         if self.bytes() + bytes > self.bytes_max {
@@ -245,7 +248,7 @@ impl Transaction {
     /// Checks the commands again for a client whose permissions have changed to those of `user`.
     /// `check` gets each command with its database, and one that it denies is replaced by its
     /// error.
-    pub fn rechecked(
+    pub(crate) fn rechecked(
         self,
         user: &User,
         check: impl Fn((CommandId, u8), &[&[u8]]) -> Result<(), String>,
@@ -321,7 +324,7 @@ fn changes_cluster(argv: &[&[u8]]) -> bool {
 
 /// Whether a script or function may write. One that is called by hash or name is assumed to, since
 /// only the engine knows its flags.
-pub fn may_write(spec: &CommandSpec, argv: &[&[u8]]) -> bool {
+pub(crate) fn may_write(spec: &CommandSpec, argv: &[&[u8]]) -> bool {
     let only_reads = spec.flags.contains(Flags::READONLY)
         || spec.name == "eval" && argv.get(1).is_some_and(|source| says_it_only_reads(source));
     !only_reads

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::thread::Thread;
 
 use tokio::sync::Notify;
 
@@ -21,26 +20,26 @@ const SHARD_MARK: ClusterId = 0x7368_6172_6421;
 const SHARD_MARK_MASK: ClusterId = (1 << 48) - 1;
 
 #[derive(Default)]
-pub struct Bus {
-    pub options: Option<ShardOptions>,
+pub(crate) struct Bus {
+    pub(crate) options: Option<ShardOptions>,
     /// This node is a voter of a new shard that has not enrolled. It runs only RAFT.SHARD.
-    pub is_enrolling: AtomicBool,
-    pub gossip: Traffic,
+    pub(crate) is_enrolling: AtomicBool,
+    pub(crate) gossip: Traffic,
     /// The requests that carry published messages.
-    pub forwarding: Traffic,
+    pub(crate) forwarding: Traffic,
     /// Published messages that did not reach a shard, counted for each such shard.
-    pub dropped_messages: AtomicU64,
-    pub backlog: Backlog,
+    pub(crate) dropped_messages: AtomicU64,
+    pub(crate) backlog: Backlog,
     /// How many nodes fill the backlog: those of this shard, or 0 if there is no other shard.
     pub(crate) publishing_nodes: AtomicUsize,
     /// Keyspace notifications go to the other shards, so any write may publish.
     pub(crate) forwards_notifications: AtomicBool,
     /// The digest of the function libraries, as of the last applied entry.
-    pub functions: AtomicU64,
+    pub(crate) functions: AtomicU64,
     /// Until this time on the monotonic clock, other shards may miscount this node's subscribers.
     pub(crate) miscounted_until_ms: AtomicU64,
     /// RAFT.SHARDGROUP LINK is running.
-    pub is_linking: AtomicBool,
+    pub(crate) is_linking: AtomicBool,
     /// This node should lead its shard, because its host has fewer leaders.
     pub(crate) is_preferred_leader: AtomicBool,
     /// The options for the next start, if the configuration file has been read again.
@@ -57,50 +56,49 @@ pub struct Bus {
     restore: Mutex<Option<Restore>>,
     /// Notified by [`Bus::wake`].
     pub(crate) woken: Notify,
-    coordinator: OnceLock<Thread>,
 }
 
 /// What became of the file that this node has loaded into a shard.
 #[derive(Clone)]
 pub(crate) struct Restore {
     /// Equal for all nodes that have loaded the same file.
-    pub file: String,
+    pub(crate) file: String,
     /// The number of its keys that no shard has loaded, by their owner. That may be empty.
-    pub missing: BTreeMap<String, u64>,
+    pub(crate) missing: BTreeMap<String, u64>,
 }
 
 /// What the leader of a shard knows about its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Leadership {
-    pub cluster: ClusterId,
+pub(crate) struct Leadership {
+    pub(crate) cluster: ClusterId,
     /// The leader comes first.
-    pub nodes: Vec<Node>,
+    pub(crate) nodes: Vec<Node>,
 }
 
 /// Counts the requests that this node sends to other shards, and their replies, without the
 /// overhead of TCP and TLS.
 #[derive(Default)]
-pub struct Traffic {
-    pub requests: AtomicU64,
-    pub sent_bytes: AtomicU64,
-    pub received_bytes: AtomicU64,
+pub(crate) struct Traffic {
+    pub(crate) requests: AtomicU64,
+    pub(crate) sent_bytes: AtomicU64,
+    pub(crate) received_bytes: AtomicU64,
 }
 
 /// Turns a random id into that of a new shard.
-pub fn mark_as_shard(cluster: ClusterId) -> ClusterId {
+pub(crate) fn mark_as_shard(cluster: ClusterId) -> ClusterId {
     cluster & !SHARD_MARK_MASK | SHARD_MARK
 }
 
-pub fn is_marked_as_shard(cluster: ClusterId) -> bool {
+pub(crate) fn is_marked_as_shard(cluster: ClusterId) -> bool {
     cluster & SHARD_MARK_MASK == SHARD_MARK
 }
 
 impl Bus {
-    pub fn users(&self) -> Arc<Acl> {
+    pub(crate) fn users(&self) -> Arc<Acl> {
         Arc::clone(&lock(&self.users))
     }
 
-    pub fn set_users(&self, users: Arc<Acl>) {
+    pub(crate) fn set_users(&self, users: Arc<Acl>) {
         *lock(&self.users) = users;
     }
 
@@ -121,11 +119,11 @@ impl Bus {
     }
 
     /// `None` unless this node leads a shard, or a cluster that is about to become one.
-    pub fn leadership(&self) -> Option<Leadership> {
+    pub(crate) fn leadership(&self) -> Option<Leadership> {
         lock(&self.leadership).clone()
     }
 
-    pub fn set_leadership(&self, leadership: Option<Leadership>) {
+    pub(crate) fn set_leadership(&self, leadership: Option<Leadership>) {
         let mut known = lock(&self.leadership);
         if *known != leadership {
             *known = leadership;
@@ -135,16 +133,16 @@ impl Bus {
 
     /// On the leader: the last error for each shard or seed that has one, by name or address. The
     /// empty name stands for this shard.
-    pub fn problems(&self) -> Vec<(String, String)> {
+    pub(crate) fn problems(&self) -> Vec<(String, String)> {
         lock(&self.problems).clone().into_iter().collect()
     }
 
-    pub fn problem(&self, subject: &str) -> Option<String> {
+    pub(crate) fn problem(&self, subject: &str) -> Option<String> {
         lock(&self.problems).get(subject).cloned()
     }
 
     /// Returns whether that is a change.
-    pub fn set_problem(&self, subject: &str, problem: Option<&str>) -> bool {
+    pub(crate) fn set_problem(&self, subject: &str, problem: Option<&str>) -> bool {
         let mut problems = lock(&self.problems);
         let previous = match problem {
             Some(problem) => problems.insert(subject.to_owned(), problem.to_owned()),
@@ -154,7 +152,7 @@ impl Bus {
     }
 
     /// Forgets the problems of all other subjects.
-    pub fn retain_problems(&self, is_relevant: impl Fn(&str) -> bool) {
+    pub(crate) fn retain_problems(&self, is_relevant: impl Fn(&str) -> bool) {
         lock(&self.problems).retain(|subject, _| is_relevant(subject));
     }
 
@@ -190,36 +188,24 @@ impl Bus {
         lock(&self.restore).replace(restore)
     }
 
-    /// The value of `--shard`, if this node's cluster is a shard with another name.
-    pub fn wrong_name(&self) -> Option<String> {
-        self.wrong_name.get().cloned()
-    }
-
     /// Returns whether that is news.
-    pub fn set_wrong_name(&self, name: &str) -> bool {
+    pub(crate) fn set_wrong_name(&self, name: &str) -> bool {
         self.wrong_name.set(name.to_owned()).is_ok()
     }
 
-    /// Makes [`Bus::wake`] unpark a thread as well. The node's own coordinator is a task.
-    pub fn set_coordinator(&self, thread: Thread) {
-        // There is only one.
-        let _ = self.coordinator.set(thread);
-    }
-
     /// Makes the coordinator look at the shard's state again.
-    pub fn wake(&self) {
+    pub(crate) fn wake(&self) {
         self.woken.notify_one();
-        self.coordinator.get().inspect(|thread| thread.unpark());
     }
 }
 
 impl Traffic {
-    pub fn count_request(&self, bytes: usize) {
+    pub(crate) fn count_request(&self, bytes: usize) {
         self.requests.fetch_add(1, Relaxed);
         self.sent_bytes.fetch_add(bytes as u64, Relaxed);
     }
 
-    pub fn count_reply(&self, bytes: usize) {
+    pub(crate) fn count_reply(&self, bytes: usize) {
         self.received_bytes.fetch_add(bytes as u64, Relaxed);
     }
 }

@@ -1,5 +1,5 @@
 //! What the roles share with each other, and with the background tasks, about shards.
 
-pub mod bus;
-pub mod shard_backlog;
-pub mod sharding;
+pub(crate) mod bus;
+pub(crate) mod shard_backlog;
+pub(crate) mod sharding;

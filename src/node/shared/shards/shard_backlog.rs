@@ -29,7 +29,7 @@ const ENTRY_BYTES: usize = size_of::<Entry>() + 32;
 const CONFIRMED_BYTES: usize = SHARD_FORWARD_BYTES / 2;
 
 #[derive(Default)]
-pub struct Backlog {
+pub(crate) struct Backlog {
     queue: Mutex<Queue>,
     /// The size of the entries since the last confirmed one, even if they have expired, so that
     /// all nodes agree on it. It changes only under the lock.
@@ -39,7 +39,7 @@ pub struct Backlog {
 }
 
 /// The number of messages that this node has queued before some point.
-pub type Cursor = u64;
+pub(crate) type Cursor = u64;
 
 #[derive(Default)]
 struct Queue {
@@ -62,12 +62,12 @@ struct Destination {
 
 /// The messages of one log entry.
 #[derive(Clone)]
-pub struct Entry {
-    pub index: u64,
-    pub messages: Arc<[u8]>,
+pub(crate) struct Entry {
+    pub(crate) index: u64,
+    pub(crate) messages: Arc<[u8]>,
     /// The cursors before and after them.
-    pub start: Cursor,
-    pub end: Cursor,
+    pub(crate) start: Cursor,
+    pub(crate) end: Cursor,
     /// Some of its messages did not fit.
     pub(crate) is_partial: bool,
     queued: Instant,
@@ -76,7 +76,8 @@ pub struct Entry {
 impl Backlog {
     /// Queues `count` messages that need no confirmation. The latest entry is kept even if it
     /// exceeds `bytes_max`.
-    pub fn push(&self, index: u64, messages: Arc<[u8]>, count: u64, bytes_max: usize) {
+    #[cfg(test)]
+    pub(crate) fn push(&self, index: u64, messages: Arc<[u8]>, count: u64, bytes_max: usize) {
         self.push_entry(index, messages, (count, false), bytes_max);
         self.confirm(index);
     }
@@ -148,7 +149,7 @@ impl Backlog {
         self.lock().bytes
     }
 
-    pub fn drop_expired(&self) {
+    pub(crate) fn drop_expired(&self) {
         self.drop_expired_at(Instant::now());
     }
 
@@ -163,12 +164,12 @@ impl Backlog {
     }
 
     /// The cursor of the oldest message.
-    pub fn start(&self) -> Cursor {
+    pub(crate) fn start(&self) -> Cursor {
         let queue = self.lock();
         queue.entries.front().map_or(queue.end, |entry| entry.start)
     }
 
-    pub fn end(&self) -> Cursor {
+    pub(crate) fn end(&self) -> Cursor {
         self.lock().end
     }
 
@@ -215,7 +216,7 @@ impl Backlog {
     }
 
     /// The next entries from `cursor` on, as many as belong in one request.
-    pub fn read(&self, cursor: Cursor) -> Vec<Entry> {
+    pub(crate) fn read(&self, cursor: Cursor) -> Vec<Entry> {
         let queue = self.lock();
         queue.request_from(queue.entries.partition_point(|entry| entry.start < cursor))
     }
@@ -235,7 +236,7 @@ impl Backlog {
         wait_until(&self.news, || is_over(self.end())).await;
     }
 
-    pub fn wake(&self) {
+    pub(crate) fn wake(&self) {
         self.news.notify_waiters();
     }
 

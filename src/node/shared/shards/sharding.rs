@@ -13,10 +13,10 @@ use crate::shard::{Outcome, Shard};
 /// Counts the migrations from this shard that this node has seen end. The replicated history is
 /// bounded, so it cannot serve as a counter.
 #[derive(Default)]
-pub struct Outcomes {
-    pub succeeded: AtomicU64,
-    pub cancelled: AtomicU64,
-    pub failed: AtomicU64,
+pub(crate) struct Outcomes {
+    pub(crate) succeeded: AtomicU64,
+    pub(crate) cancelled: AtomicU64,
+    pub(crate) failed: AtomicU64,
 }
 
 impl Outcomes {
@@ -35,12 +35,12 @@ impl Outcomes {
 }
 
 #[derive(Default)]
-pub struct Sharding {
+pub(crate) struct Sharding {
     shard: Mutex<Option<Arc<Shard>>>,
     /// Modified only while `shard` is locked.
     changes: AtomicU64,
     changed: Notify,
-    pub outcomes: Outcomes,
+    pub(crate) outcomes: Outcomes,
     /// The bytes of a migration that are in flight to its target.
     pub(crate) unconfirmed_bytes: AtomicUsize,
     target_clock: Mutex<TargetClock>,
@@ -49,14 +49,14 @@ pub struct Sharding {
 
 impl Sharding {
     /// `None` if the cluster is not sharded.
-    pub fn get(&self) -> Option<Arc<Shard>> {
+    pub(crate) fn get(&self) -> Option<Arc<Shard>> {
         self.lock().clone()
     }
 
     /// How often the state has changed; 0 if the cluster has never been sharded. Call this before
     /// [`Sharding::get`], so that no change is missed.
     #[inline]
-    pub fn changes(&self) -> u64 {
+    pub(crate) fn changes(&self) -> u64 {
         self.changes.load(Ordering::Acquire)
     }
 
@@ -86,7 +86,7 @@ impl Sharding {
         }
     }
 
-    pub fn publish(&self, shard: Option<Arc<Shard>>) {
+    pub(crate) fn publish(&self, shard: Option<Arc<Shard>>) {
         let mut published = self.lock();
         if let (Some(old), Some(new)) = (&*published, &shard) {
             self.outcomes.count(old, new);

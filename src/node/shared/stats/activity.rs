@@ -25,7 +25,7 @@ const SLICE_MS: Millis = 100;
 const SAMPLES_PER_ROUND: u32 = 32;
 
 /// Chooses the commands of one net role that are counted.
-pub struct Sampler {
+pub(crate) struct Sampler {
     random: Random,
     slice: u64,
     samples: u32,
@@ -40,7 +40,7 @@ impl Default for Sampler {
 impl Sampler {
     /// If the next command is sampled, returns how many it stands for.
     #[inline]
-    pub fn draw(&mut self, now_ms: Millis) -> Option<u64> {
+    pub(crate) fn draw(&mut self, now_ms: Millis) -> Option<u64> {
         if self.slice != now_ms / SLICE_MS {
             (self.slice, self.samples) = (now_ms / SLICE_MS, 0);
         }
@@ -52,7 +52,7 @@ impl Sampler {
 }
 
 #[derive(Default)]
-pub struct Activity {
+pub(crate) struct Activity {
     /// On the monotonic clock.
     wanted_until_ms: AtomicU64,
     /// The previous and the current one.
@@ -67,25 +67,30 @@ struct Window {
 }
 
 /// Labels and their commands per second, highest first.
-pub struct Busiest {
-    pub keys: Ranking,
-    pub clients: Ranking,
+pub(crate) struct Busiest {
+    pub(crate) keys: Ranking,
+    pub(crate) clients: Ranking,
 }
 
 impl Activity {
     #[inline]
-    pub fn is_wanted(&self, now_ms: Millis) -> bool {
+    pub(crate) fn is_wanted(&self, now_ms: Millis) -> bool {
         now_ms < self.wanted_until_ms.load(Relaxed)
     }
 
-    pub fn count(&self, client: &str, weight: u64, keys: impl Iterator<Item = (String, u64)>) {
+    pub(crate) fn count(
+        &self,
+        client: &str,
+        weight: u64,
+        keys: impl Iterator<Item = (String, u64)>,
+    ) {
         let [_, current] = &mut *lock(&self.windows);
         current.clients.add(client.as_bytes(), weight);
         keys.for_each(|(key, weight)| current.keys.add(key.as_bytes(), weight));
     }
 
     /// Also starts or prolongs the sampling.
-    pub fn busiest(&self, now_ms: Millis) -> Busiest {
+    pub(crate) fn busiest(&self, now_ms: Millis) -> Busiest {
         let mut windows = lock(&self.windows);
         let new = || Window { start_ms: now_ms, ..Window::default() };
         if self.wanted_until_ms.fetch_max(now_ms + WINDOW_MS, Relaxed) <= now_ms {

@@ -4,17 +4,17 @@ use std::collections::VecDeque;
 
 /// Why a command is logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LogKind {
+pub(crate) enum LogKind {
     Slow,
     LargeRequest,
     LargeReply,
 }
 
 impl LogKind {
-    pub const ALL: [Self; 3] = [Self::Slow, Self::LargeRequest, Self::LargeReply];
+    pub(crate) const ALL: [Self; 3] = [Self::Slow, Self::LargeRequest, Self::LargeReply];
 
     /// The name in COMMANDLOG.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Slow => "slow",
             Self::LargeRequest => "large-request",
@@ -24,21 +24,21 @@ impl LogKind {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LogEntry {
-    pub id: u64,
+pub(crate) struct LogEntry {
+    pub(crate) id: u64,
     /// Seconds since the Unix epoch.
-    pub seconds: u64,
+    pub(crate) seconds: u64,
     /// Microseconds for a slow command, bytes for a large request or reply.
-    pub value: u64,
+    pub(crate) value: u64,
     /// The command's arguments, truncated by [`crate::engine::state::timing::excerpt`].
-    pub words: Vec<Vec<u8>>,
-    pub client: String,
-    pub client_name: Vec<u8>,
+    pub(crate) words: Vec<Vec<u8>>,
+    pub(crate) client: String,
+    pub(crate) client_name: Vec<u8>,
 }
 
 /// A bounded log that keeps the newest entries.
 #[derive(Debug, Default)]
-pub struct CommandLog {
+pub(crate) struct CommandLog {
     /// Newest first.
     entries: VecDeque<LogEntry>,
     next_id: u64,
@@ -46,34 +46,35 @@ pub struct CommandLog {
 }
 
 impl CommandLog {
-    pub fn set_len_max(&mut self, len_max: usize) {
+    pub(crate) fn set_len_max(&mut self, len_max: usize) {
         self.len_max = len_max;
         self.entries.truncate(len_max);
     }
 
     /// Adds an entry and assigns its `id`. If the log is full, the oldest entry is dropped.
-    pub fn push(&mut self, entry: LogEntry) {
+    pub(crate) fn push(&mut self, entry: LogEntry) {
         let id = self.next_id;
         self.next_id += 1;
         self.entries.push_front(LogEntry { id, ..entry });
         self.entries.truncate(self.len_max);
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.entries.len()
     }
 
-    pub fn is_empty(&self) -> bool {
+    #[cfg(test)]
+    pub(crate) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
     /// Newest first.
-    pub fn iter(&self) -> impl Iterator<Item = &LogEntry> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &LogEntry> {
         self.entries.iter()
     }
 
     /// Drops all entries. Ids are not reset.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.entries.clear();
     }
 }

@@ -21,7 +21,7 @@ use crate::node::host::clock::nanoseconds;
 const SAMPLE: u64 = 16;
 const TIMED_FIRST: u64 = 64 * SAMPLE;
 
-pub struct NetCounts {
+pub(crate) struct NetCounts {
     /// Indexed by slot of the command table.
     commands: Box<[Count]>,
     /// Durations of the timed calls.
@@ -36,15 +36,15 @@ pub struct NetCounts {
 
 /// The sizes of client buffers in bytes, as of the net role's last update.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct BufferSizes {
-    pub total: usize,
-    pub input_max: usize,
-    pub output_max: usize,
+pub(crate) struct BufferSizes {
+    pub(crate) total: usize,
+    pub(crate) input_max: usize,
+    pub(crate) output_max: usize,
 }
 
 impl BufferSizes {
     /// Adds one client.
-    pub fn add(&mut self, input: usize, output: usize) {
+    pub(crate) fn add(&mut self, input: usize, output: usize) {
         self.total += input + output;
         self.input_max = self.input_max.max(input);
         self.output_max = self.output_max.max(output);
@@ -60,12 +60,12 @@ struct Count {
 }
 
 /// The sums over all net roles.
-pub struct Counted {
-    pub commands: Vec<CommandStats>,
-    pub histograms: Histograms,
-    pub errors: BTreeMap<String, u64>,
-    pub total_errors: u64,
-    pub buffers: BufferSizes,
+pub(crate) struct Counted {
+    pub(crate) commands: Vec<CommandStats>,
+    pub(crate) histograms: Histograms,
+    pub(crate) errors: BTreeMap<String, u64>,
+    pub(crate) total_errors: u64,
+    pub(crate) buffers: BufferSizes,
 }
 
 impl Default for Counted {
@@ -115,7 +115,7 @@ impl NetCounts {
     /// Counts the start of a call. Returns the weight to pass to [`Self::time`], or 0 if this call
     /// should not be timed.
     #[inline]
-    pub fn call(&self, slot: u16, is_cheap: bool) -> u64 {
+    pub(crate) fn call(&self, slot: u16, is_cheap: bool) -> u64 {
         let count = &self.commands[usize::from(slot)];
         let calls = count.calls.load(Relaxed);
         count.calls.store(calls + 1, Relaxed);
@@ -128,7 +128,7 @@ impl NetCounts {
     }
 
     /// Records the duration of the last counted call, as if `weight` calls had taken that long.
-    pub fn time(&self, slot: u16, nanos: u64, weight: u64, tracks: bool) {
+    pub(crate) fn time(&self, slot: u16, nanos: u64, weight: u64, tracks: bool) {
         add(&self.commands[usize::from(slot)].nanos, nanos * weight);
         if tracks {
             let histograms = &mut *lock(&self.histograms);
@@ -138,35 +138,35 @@ impl NetCounts {
 
     /// Counts a command that ran and returned this error.
     #[cold]
-    pub fn fail(&self, slot: u16, text: &str) {
+    pub(crate) fn fail(&self, slot: u16, text: &str) {
         add(&self.commands[usize::from(slot)].failed, 1);
         self.error(text);
     }
 
     /// Counts a command that was rejected before it ran.
     #[cold]
-    pub fn reject(&self, slot: u16, text: &str) {
+    pub(crate) fn reject(&self, slot: u16, text: &str) {
         add(&self.commands[usize::from(slot)].rejected, 1);
         self.error(text);
     }
 
     /// Counts an error that belongs to no known command.
     #[cold]
-    pub fn error(&self, text: &str) {
+    pub(crate) fn error(&self, text: &str) {
         add(&self.total_errors, 1);
         count_error(&mut lock(&self.errors), text);
     }
 
-    pub fn set_buffers(&self, buffers: BufferSizes) {
+    pub(crate) fn set_buffers(&self, buffers: BufferSizes) {
         *lock(&self.buffers) = buffers;
         self.buffers_updated_nanos.store(nanoseconds(), Relaxed);
     }
 
-    pub fn silence(&self) -> Duration {
+    pub(crate) fn silence(&self) -> Duration {
         Duration::from_nanos(nanoseconds().saturating_sub(self.buffers_updated_nanos.load(Relaxed)))
     }
 
-    pub fn add_to(&self, counted: &mut Counted) {
+    pub(crate) fn add_to(&self, counted: &mut Counted) {
         for (count, sum) in self.commands.iter().zip(&mut counted.commands) {
             sum.add(&CommandStats {
                 calls: count.calls.load(Relaxed),
@@ -187,7 +187,7 @@ impl NetCounts {
         buffers.output_max = buffers.output_max.max(output_max);
     }
 
-    pub fn reset(&self) {
+    pub(crate) fn reset(&self) {
         for count in &self.commands {
             for counter in [&count.calls, &count.failed, &count.rejected, &count.nanos] {
                 counter.store(0, Relaxed);
@@ -199,7 +199,7 @@ impl NetCounts {
     }
 }
 
-pub fn add_histograms(sums: &mut Histograms, more: &Histograms) {
+pub(crate) fn add_histograms(sums: &mut Histograms, more: &Histograms) {
     for (sum, more) in sums.iter_mut().zip(more) {
         if let Some(more) = more {
             let sum: &mut Box<Histogram> = sum.get_or_insert_default();

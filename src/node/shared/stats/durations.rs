@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use crate::node::host::clock::nanoseconds;
 
 /// The upper bounds of the buckets, in microseconds. A final bucket holds everything larger.
-pub const BOUNDS: [u64; 19] = [
+pub(crate) const BOUNDS: [u64; 19] = [
     10, 20, 50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000, 200_000,
     500_000, 1_000_000, 2_000_000, 5_000_000, 10_000_000,
 ];
@@ -14,33 +14,33 @@ pub const BOUNDS: [u64; 19] = [
 /// Aligned so that cores writing to different histograms do not share a cache line.
 #[derive(Default)]
 #[repr(align(64))]
-pub struct Durations {
+pub(crate) struct Durations {
     counts: [AtomicU64; BOUNDS.len() + 1],
     nanos: AtomicU64,
 }
 
 /// A histogram's counts at one moment.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Distribution {
-    pub counts: [u64; BOUNDS.len() + 1],
-    pub nanos: u64,
+pub(crate) struct Distribution {
+    pub(crate) counts: [u64; BOUNDS.len() + 1],
+    pub(crate) nanos: u64,
 }
 
 impl Durations {
-    pub fn record(&self, nanos: u64) {
+    pub(crate) fn record(&self, nanos: u64) {
         self.counts[BOUNDS.partition_point(|micros| micros * 1000 < nanos)].fetch_add(1, Relaxed);
         self.nanos.fetch_add(nanos, Relaxed);
     }
 
     /// Records the time since [`super::sampling::Sampling::begin`].
     #[inline]
-    pub fn end(&self, began: Option<u64>) {
+    pub(crate) fn end(&self, began: Option<u64>) {
         if let Some(began) = began {
             self.record(nanoseconds().saturating_sub(began));
         }
     }
 
-    pub fn read(&self) -> Distribution {
+    pub(crate) fn read(&self) -> Distribution {
         let counts = self.counts.each_ref().map(|count| count.load(Relaxed));
         Distribution { counts, nanos: self.nanos.load(Relaxed) }
     }
@@ -48,14 +48,14 @@ impl Durations {
 
 impl Distribution {
     /// Precondition: `earlier` is a previous reading of the same histogram.
-    pub fn since(&self, earlier: &Self) -> Self {
+    pub(crate) fn since(&self, earlier: &Self) -> Self {
         let counts = std::array::from_fn(|bucket| self.counts[bucket] - earlier.counts[bucket]);
         Self { counts, nanos: self.nanos.wrapping_sub(earlier.nanos) }
     }
 
     /// The `share` quantile in microseconds, or `None` if the histogram is empty. Interpolates
     /// within a bucket, as Prometheus does.
-    pub fn quantile(&self, share: f64) -> Option<u64> {
+    pub(crate) fn quantile(&self, share: f64) -> Option<u64> {
         let total: u64 = self.counts.iter().sum();
         let (mut rank, mut lower) = (share * total as f64, 0);
         for (count, upper) in self.counts.into_iter().zip(BOUNDS) {

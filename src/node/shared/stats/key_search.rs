@@ -28,13 +28,13 @@ const STEP_PAUSE: Duration = Duration::from_millis(2);
 const INTEREST: Duration = Duration::from_secs(3);
 
 /// A result is reused for this long before the next search starts.
-pub const RESULT_FRESH: Duration = Duration::from_secs(5);
+pub(crate) const RESULT_FRESH: Duration = Duration::from_secs(5);
 
 /// After this long without a request, the result and any suspended search are discarded.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
-pub struct KeySearcher {
+pub(crate) struct KeySearcher {
     current: Slot<KeySearch>,
     state: Mutex<State>,
     requested: Notify,
@@ -55,33 +55,33 @@ struct State {
 }
 
 /// The result of a complete search.
-pub struct Findings {
-    pub hottest: Ranking,
-    pub biggest: Ranking,
-    pub prefixes: PrefixTable,
+pub(crate) struct Findings {
+    pub(crate) hottest: Ranking,
+    pub(crate) biggest: Ranking,
+    pub(crate) prefixes: PrefixTable,
     ended_at: Instant,
 }
 
 impl Findings {
-    pub fn age_ms(&self) -> u64 {
+    pub(crate) fn age_ms(&self) -> u64 {
         self.ended_at.elapsed().as_millis() as u64
     }
 }
 
 impl KeySearcher {
     /// No search starts before this is called.
-    pub fn attach(&self, doorbells: Vec<Doorbell>, ledger: Arc<Ledger>) {
+    pub(crate) fn attach(&self, doorbells: Vec<Doorbell>, ledger: Arc<Ledger>) {
         self.node.get_or_init(|| Node { doorbells, ledger });
     }
 
     /// Runs a step, if one is due. Precondition: called by the apply role.
     #[inline]
-    pub fn offer(&self, keyspace: &Keyspace) {
+    pub(crate) fn offer(&self, keyspace: &Keyspace) {
         self.current.offer(|search| search.step(keyspace));
     }
 
     /// Starts or prolongs the search, and returns the last result. It waits for no role.
-    pub fn request(self: &Arc<Self>) -> Option<Arc<Findings>> {
+    pub(crate) fn request(self: &Arc<Self>) -> Option<Arc<Findings>> {
         let mut state = lock(&self.state);
         if self.node.get().is_some() && state.requested_at.replace(Instant::now()).is_none() {
             let searcher = Arc::clone(self);
@@ -95,7 +95,7 @@ impl KeySearcher {
     }
 
     /// The hottest and the biggest keys that the running search has found so far.
-    pub fn found_so_far(&self) -> [Ranking; 2] {
+    pub(crate) fn found_so_far(&self) -> [Ranking; 2] {
         let current = self.current.last();
         [current.hottest.clone(), current.biggest.clone()]
     }

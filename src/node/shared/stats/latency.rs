@@ -4,17 +4,17 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write;
 
 /// A command without the FAST flag.
-pub const COMMAND: &str = "command";
+pub(crate) const COMMAND: &str = "command";
 /// A command with the FAST flag.
-pub const FAST_COMMAND: &str = "fast-command";
+pub(crate) const FAST_COMMAND: &str = "fast-command";
 /// Removing expired keys before an entry is applied.
-pub const EXPIRE_CYCLE: &str = "expire-cycle";
+pub(crate) const EXPIRE_CYCLE: &str = "expire-cycle";
 /// Choosing keys to evict.
-pub const EVICTION_CYCLE: &str = "eviction-cycle";
+pub(crate) const EVICTION_CYCLE: &str = "eviction-cycle";
 /// The time from when a net role submits a batch of writes until it has the replies.
-pub const RAFT_COMMIT: &str = "raft-commit";
+pub(crate) const RAFT_COMMIT: &str = "raft-commit";
 /// Installing a snapshot received from another member.
-pub const SNAPSHOT_INSTALL: &str = "snapshot-install";
+pub(crate) const SNAPSHOT_INSTALL: &str = "snapshot-install";
 
 /// Samples kept for each event, as in Redis.
 const SAMPLES_MAX: usize = 160;
@@ -25,14 +25,14 @@ const COLUMNS_MAX: usize = 80;
 
 /// The longest duration within one second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Sample {
+pub(crate) struct Sample {
     /// Seconds since the Unix epoch.
-    pub seconds: u64,
-    pub ms: u64,
+    pub(crate) seconds: u64,
+    pub(crate) ms: u64,
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Event {
+pub(crate) struct Event {
     /// Oldest first.
     samples: VecDeque<Sample>,
     worst_ms: u64,
@@ -40,12 +40,12 @@ pub struct Event {
 
 /// The events by name. Only the names above are used, which bounds the map.
 #[derive(Debug, Default)]
-pub struct Latency {
+pub(crate) struct Latency {
     events: BTreeMap<&'static str, Event>,
 }
 
 impl Latency {
-    pub fn note(&mut self, name: &'static str, ms: u64, seconds: u64) {
+    pub(crate) fn note(&mut self, name: &'static str, ms: u64, seconds: u64) {
         let event = self.events.entry(name).or_default();
         event.worst_ms = event.worst_ms.max(ms);
         match event.samples.back_mut() {
@@ -59,46 +59,46 @@ impl Latency {
         }
     }
 
-    pub fn events(&self) -> impl Iterator<Item = (&'static str, &Event)> {
+    pub(crate) fn events(&self) -> impl Iterator<Item = (&'static str, &Event)> {
         self.events.iter().map(|(name, event)| (*name, event))
     }
 
-    pub fn event(&self, name: &[u8]) -> Option<(&'static str, &Event)> {
+    pub(crate) fn event(&self, name: &[u8]) -> Option<(&'static str, &Event)> {
         self.events().find(|(candidate, _)| candidate.as_bytes().eq_ignore_ascii_case(name))
     }
 
     /// Clears an event's history. Returns whether it had one.
-    pub fn reset(&mut self, name: &[u8]) -> bool {
+    pub(crate) fn reset(&mut self, name: &[u8]) -> bool {
         let found = self.event(name).map(|(name, _)| name);
         found.is_some_and(|name| self.events.remove(name).is_some())
     }
 
     /// Clears all events. Returns how many there were.
-    pub fn reset_all(&mut self) -> usize {
+    pub(crate) fn reset_all(&mut self) -> usize {
         std::mem::take(&mut self.events).len()
     }
 }
 
 impl Event {
     /// The samples, oldest first. There is at least one.
-    pub fn samples(&self) -> impl ExactSizeIterator<Item = &Sample> {
+    pub(crate) fn samples(&self) -> impl ExactSizeIterator<Item = &Sample> {
         self.samples.iter()
     }
 
-    pub fn latest(&self) -> Sample {
+    pub(crate) fn latest(&self) -> Sample {
         *self.samples.back().expect("invariant: an event has at least one sample")
     }
 
-    pub fn worst_ms(&self) -> u64 {
+    pub(crate) fn worst_ms(&self) -> u64 {
         self.worst_ms
     }
 
-    pub fn mean_ms(&self) -> u64 {
+    pub(crate) fn mean_ms(&self) -> u64 {
         self.samples().map(|sample| sample.ms).sum::<u64>() / self.samples.len().max(1) as u64
     }
 
     /// Draws the samples as columns of characters, the newest to the right, with their ages below.
-    pub fn graph(&self, name: &str, now_seconds: u64) -> String {
+    pub(crate) fn graph(&self, name: &str, now_seconds: u64) -> String {
         let skipped = self.samples.len().saturating_sub(COLUMNS_MAX);
         let shown: Vec<Sample> = self.samples().skip(skipped).copied().collect();
         let high = shown.iter().map(|sample| sample.ms).max().unwrap_or(0);

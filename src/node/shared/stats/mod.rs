@@ -2,17 +2,17 @@
 //! reports that INFO is built from. None of it is replicated.
 
 pub(crate) mod activity;
-pub mod commandlog;
-pub mod counts;
-pub mod durations;
+pub(crate) mod commandlog;
+pub(crate) mod counts;
+pub(crate) mod durations;
 pub(crate) mod key_search;
-pub mod latency;
-pub mod monitor;
+pub(crate) mod latency;
+pub(crate) mod monitor;
 pub(crate) mod prefixes;
-pub mod rates;
-pub mod redaction;
-pub mod report;
-pub mod sampling;
+pub(crate) mod rates;
+pub(crate) mod redaction;
+pub(crate) mod report;
+pub(crate) mod sampling;
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -32,15 +32,15 @@ use rates::Rates;
 use sampling::Sampling;
 
 #[derive(Default)]
-pub struct Observed {
+pub(crate) struct Observed {
     logs: [Mutex<CommandLog>; LogKind::ALL.len()],
     latency: Mutex<Latency>,
     rates: Mutex<Rates>,
     /// The counts of each net role.
     nets: Mutex<Vec<Arc<NetCounts>>>,
     recording: Recording,
-    pub monitoring: Monitoring,
-    pub sampling: Sampling,
+    pub(crate) monitoring: Monitoring,
+    pub(crate) sampling: Sampling,
     pub(crate) activity: Activity,
 }
 
@@ -69,7 +69,7 @@ impl Default for Recording {
 
 impl Observed {
     /// Applies changed settings.
-    pub fn set(&self, tunables: &Tunables) {
+    pub(crate) fn set(&self, tunables: &Tunables) {
         let recording = &self.recording;
         recording.slow_micros.store(tunables.log_slower_than_micros, Ordering::Relaxed);
         recording.reply_bytes.store(tunables.log_reply_larger_than, Ordering::Relaxed);
@@ -82,7 +82,7 @@ impl Observed {
 
     /// The thresholds above which the engine reports a command for the command logs or the latency
     /// monitor.
-    pub fn thresholds(&self) -> Thresholds {
+    pub(crate) fn thresholds(&self) -> Thresholds {
         let slow = u64::try_from(self.recording.slow_micros.load(Ordering::Relaxed));
         let slow_nanos = slow.map_or(u64::MAX, |micros| micros.saturating_mul(1000));
         let spike_nanos = self.spike_ms().map_or(u64::MAX, |ms| ms.saturating_mul(1_000_000));
@@ -95,12 +95,12 @@ impl Observed {
     }
 
     /// Whether a command that took this long belongs in the slow log.
-    pub fn is_slow(&self, nanos: u64) -> bool {
+    pub(crate) fn is_slow(&self, nanos: u64) -> bool {
         let micros = self.recording.slow_micros.load(Ordering::Relaxed);
         u64::try_from(micros).is_ok_and(|micros| nanos / 1000 >= micros)
     }
 
-    pub fn watches_spikes(&self) -> bool {
+    pub(crate) fn watches_spikes(&self) -> bool {
         self.spike_ms().is_some()
     }
 
@@ -108,17 +108,22 @@ impl Observed {
         Some(self.recording.spike_ms.load(Ordering::Relaxed)).filter(|ms| *ms > 0)
     }
 
-    pub fn log(&self, kind: LogKind) -> MutexGuard<'_, CommandLog> {
+    pub(crate) fn log(&self, kind: LogKind) -> MutexGuard<'_, CommandLog> {
         lock(&self.logs[kind as usize])
     }
 
-    pub fn latency(&self) -> MutexGuard<'_, Latency> {
+    pub(crate) fn latency(&self) -> MutexGuard<'_, Latency> {
         lock(&self.latency)
     }
 
     /// Records an event that took `nanos`, if that reaches the latency monitor's threshold.
     #[inline]
-    pub fn note_latency(&self, event: &'static str, nanos: u64, unix_seconds: impl Fn() -> u64) {
+    pub(crate) fn note_latency(
+        &self,
+        event: &'static str,
+        nanos: u64,
+        unix_seconds: impl Fn() -> u64,
+    ) {
         if let Some(spike_ms) = self.spike_ms()
             && nanos / 1_000_000 >= spike_ms
         {
@@ -126,19 +131,19 @@ impl Observed {
         }
     }
 
-    pub fn rates(&self) -> MutexGuard<'_, Rates> {
+    pub(crate) fn rates(&self) -> MutexGuard<'_, Rates> {
         lock(&self.rates)
     }
 
     /// Creates the counts of a new net role.
-    pub fn new_counts(&self) -> Arc<NetCounts> {
+    pub(crate) fn new_counts(&self) -> Arc<NetCounts> {
         let counts = Arc::<NetCounts>::default();
         lock(&self.nets).push(Arc::clone(&counts));
         counts
     }
 
     /// The combined counts of all net roles.
-    pub fn counts(&self) -> counts::Counted {
+    pub(crate) fn counts(&self) -> counts::Counted {
         self.add_counts(counts::Counted::default())
     }
 
@@ -150,12 +155,12 @@ impl Observed {
     }
 
     /// The longest time since any net role last ran its client housekeeping.
-    pub fn net_silence(&self) -> Duration {
+    pub(crate) fn net_silence(&self) -> Duration {
         lock(&self.nets).iter().map(|net| net.silence()).max().unwrap_or_default()
     }
 
     /// CONFIG RESETSTAT. The call itself is counted after the reset.
-    pub fn reset_counts(&self) {
+    pub(crate) fn reset_counts(&self) {
         let start = nanoseconds();
         let nets = lock(&self.nets);
         for net in nets.iter() {

@@ -10,7 +10,7 @@ use super::redaction::{quote, shown};
 
 /// The number of MONITOR clients, and the size of the output in flight to them.
 #[derive(Debug, Default)]
-pub struct Monitoring {
+pub(crate) struct Monitoring {
     /// Counted across all net roles.
     monitors: AtomicUsize,
     /// Bytes sent to other net roles that they have not consumed yet.
@@ -18,31 +18,31 @@ pub struct Monitoring {
 }
 
 impl Monitoring {
-    pub fn has_monitors(&self) -> bool {
+    pub(crate) fn has_monitors(&self) -> bool {
         self.monitors.load(Relaxed) > 0
     }
 
-    pub fn begin(&self) {
+    pub(crate) fn begin(&self) {
         self.monitors.fetch_add(1, Relaxed);
     }
 
-    pub fn end(&self) {
+    pub(crate) fn end(&self) {
         self.monitors.fetch_sub(1, Relaxed);
     }
 
-    pub fn queued_bytes(&self) -> usize {
+    pub(crate) fn queued_bytes(&self) -> usize {
         self.queued.load(Relaxed)
     }
 
-    pub fn hand_over(&self, lines: Arc<[u8]>) -> Lines {
+    pub(crate) fn hand_over(&self, lines: Arc<[u8]>) -> Lines {
         self.queued.fetch_add(lines.len(), Relaxed);
         Lines { lines, queued: Arc::clone(&self.queued) }
     }
 }
 
 /// MONITOR output in flight to one net role.
-pub struct Lines {
-    pub lines: Arc<[u8]>,
+pub(crate) struct Lines {
+    pub(crate) lines: Arc<[u8]>,
     queued: Arc<AtomicUsize>,
 }
 
@@ -53,11 +53,16 @@ impl Drop for Lines {
 }
 
 /// Shown in place of an address for commands that scripts have run.
-pub const SCRIPT: &str = "lua";
+pub(crate) const SCRIPT: &str = "lua";
 
 /// Writes a command's MONITOR line as a simple string reply. `client` is the client's address, or
 /// [`SCRIPT`].
-pub fn write_line(arguments: &[&[u8]], database: u8, client: &dyn Display, out: &mut Vec<u8>) {
+pub(crate) fn write_line(
+    arguments: &[&[u8]],
+    database: u8,
+    client: &dyn Display,
+    out: &mut Vec<u8>,
+) {
     out.extend_from_slice(format!("{} [{database} {client}]", line_start()).as_bytes());
     for argument in shown(arguments) {
         out.push(b' ');

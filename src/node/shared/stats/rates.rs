@@ -5,39 +5,39 @@ use std::collections::VecDeque;
 use crate::numbers::Millis;
 
 /// The time between two samples and the number of samples kept, as in Redis.
-pub const SAMPLE_MS: Millis = 100;
+pub(crate) const SAMPLE_MS: Millis = 100;
 const SAMPLES_MAX: usize = 16;
 
 /// The cumulative counters at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Sums {
-    pub commands: u64,
-    pub input_bytes: u64,
-    pub output_bytes: u64,
+pub(crate) struct Sums {
+    pub(crate) commands: u64,
+    pub(crate) input_bytes: u64,
+    pub(crate) output_bytes: u64,
 }
 
 #[derive(Debug, Default)]
-pub struct Rates {
+pub(crate) struct Rates {
     samples: VecDeque<(Millis, Sums)>,
 }
 
 /// Rates per second over the kept samples, which span about a second and a half.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct PerSecond {
-    pub commands: u64,
-    pub input_kib: f64,
-    pub output_kib: f64,
+pub(crate) struct PerSecond {
+    pub(crate) commands: u64,
+    pub(crate) input_kib: f64,
+    pub(crate) output_kib: f64,
 }
 
 impl Rates {
-    pub fn sample(&mut self, now_ms: Millis, sums: Sums) {
+    pub(crate) fn sample(&mut self, now_ms: Millis, sums: Sums) {
         if self.samples.len() == SAMPLES_MAX {
             self.samples.pop_front();
         }
         self.samples.push_back((now_ms, sums));
     }
 
-    pub fn per_second(&self) -> PerSecond {
+    pub(crate) fn per_second(&self) -> PerSecond {
         let (Some((began_ms, first)), Some((ended_ms, last))) =
             (self.samples.front(), self.samples.back())
         else {

@@ -12,7 +12,7 @@ fn is(argument: &[u8], name: &str) -> bool {
 }
 
 /// Returns the arguments with secrets redacted.
-pub fn shown<'a>(arguments: &[&'a [u8]]) -> Vec<Cow<'a, [u8]>> {
+pub(crate) fn shown<'a>(arguments: &[&'a [u8]]) -> Vec<Cow<'a, [u8]>> {
     let mut shown: Vec<Cow<'a, [u8]>> =
         arguments.iter().map(|argument| Cow::Borrowed(*argument)).collect();
     let mut redact = |positions: std::ops::Range<usize>| {
@@ -64,7 +64,7 @@ pub fn shown<'a>(arguments: &[&'a [u8]]) -> Vec<Cow<'a, [u8]>> {
 
 /// Writes an argument in double quotes, as MONITOR does. Bytes other than printable ASCII are
 /// escaped.
-pub fn quote(argument: &[u8], out: &mut Vec<u8>) {
+pub(crate) fn quote(argument: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
     for byte in argument {
         match byte {

@@ -16,42 +16,42 @@ use crate::raft::{LogId, Status};
 
 /// The raft role's report. The default describes a node without a cluster.
 #[derive(Clone, Debug, Default)]
-pub struct RaftReport {
-    pub cluster: ClusterId,
-    pub member: MemberId,
-    pub status: Option<Status>,
-    pub links: Vec<PeerReport>,
-    pub counters: LinkCounters,
-    pub snapshots: SnapshotReport,
+pub(crate) struct RaftReport {
+    pub(crate) cluster: ClusterId,
+    pub(crate) member: MemberId,
+    pub(crate) status: Option<Status>,
+    pub(crate) links: Vec<PeerReport>,
+    pub(crate) counters: LinkCounters,
+    pub(crate) snapshots: SnapshotReport,
     /// The highest commit index that this node has received from a leader.
-    pub told_commit_index: Index,
+    pub(crate) told_commit_index: Index,
     /// What prevents the cluster level from being raised, as far as this node knows.
-    pub level_held_by: Option<String>,
+    pub(crate) level_held_by: Option<String>,
     /// The members whose data differs from the majority's.
-    pub wrong_members: String,
+    pub(crate) wrong_members: String,
     /// Why the health model forbids a restart, if it does.
-    pub restart_blocker: Option<&'static str>,
+    pub(crate) restart_blocker: Option<&'static str>,
     /// Why this node's shard serves no slots, if it does not.
-    pub shard_obstacle: Option<&'static str>,
+    pub(crate) shard_obstacle: Option<&'static str>,
     /// What a node that is discovering or joining a cluster is waiting for.
-    pub waiting: Option<String>,
+    pub(crate) waiting: Option<String>,
     /// Whether this member has been without a leader for longer than an election should take.
-    pub is_cut_off: bool,
+    pub(crate) is_cut_off: bool,
     /// Set while the quorum is lost.
-    pub lost_quorum: Option<LostQuorum>,
-    pub lease: LeaseState,
+    pub(crate) lost_quorum: Option<LostQuorum>,
+    pub(crate) lease: LeaseState,
     /// The read passes that were answered under a lease.
-    pub lease_reads: u64,
+    pub(crate) lease_reads: u64,
     /// On the leader, the number of members that may hold a lease.
-    pub lease_holders: usize,
-    pub assessments: Vec<Assessment>,
+    pub(crate) lease_holders: usize,
+    pub(crate) assessments: Vec<Assessment>,
     /// Whether this node refuses requests because it is far behind.
-    pub is_stale: bool,
+    pub(crate) is_stale: bool,
 }
 
 /// Whether this node has a read lease.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum LeaseState {
+pub(crate) enum LeaseState {
     #[default]
     Off,
     /// The node has asked for a lease, and uses read indexes until it gets one.
@@ -60,7 +60,7 @@ pub enum LeaseState {
 }
 
 impl LeaseState {
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Off => "off",
             Self::Waiting => "waiting",
@@ -71,20 +71,20 @@ impl LeaseState {
 
 impl RaftReport {
     /// The highest index known to be committed, even if this node does not have that entry yet.
-    pub fn committed(&self) -> Index {
+    pub(crate) fn committed(&self) -> Index {
         let own = self.status.as_ref().map_or(Index::ZERO, |status| status.commit_index);
         own.max(self.told_commit_index)
     }
 
     /// Whether this node hears from a member, either directly or through a relay.
-    pub fn reaches(&self, id: MemberId) -> bool {
+    pub(crate) fn reaches(&self, id: MemberId) -> bool {
         let link = self.links.iter().find(|link| link.id == id);
         let link = link.filter(|link| !link.is_silent);
         id == self.member || link.is_some_and(|it| it.state == "connected" || it.via.is_some())
     }
 
     /// The voters that this node cannot reach.
-    pub fn voters_gone(&self) -> impl Iterator<Item = &Member> {
+    pub(crate) fn voters_gone(&self) -> impl Iterator<Item = &Member> {
         self.status.iter().flat_map(move |Status { configuration, .. }| {
             let members = configuration.members.iter();
             members.filter(move |it| configuration.is_voter(it.id) && !self.reaches(it.id))
@@ -94,122 +94,122 @@ impl RaftReport {
 
 /// What a surviving node knows after the quorum is lost.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LostQuorum {
-    pub last: LogId,
-    pub slots: Vec<LostSlot>,
+pub(crate) struct LostQuorum {
+    pub(crate) last: LogId,
+    pub(crate) slots: Vec<LostSlot>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LostSlot {
-    pub slot: String,
+pub(crate) struct LostSlot {
+    pub(crate) slot: String,
     /// The voter that had this node name.
-    pub known: Option<(MemberId, Boot)>,
+    pub(crate) known: Option<(MemberId, Boot)>,
     /// The incarnation that is asking to join under this node name.
-    pub asking: Option<Boot>,
+    pub(crate) asking: Option<Boot>,
     /// Whether the voter was heard from recently.
-    pub is_heard: bool,
+    pub(crate) is_heard: bool,
 }
 
 /// Snapshot statistics since the node started.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct SnapshotReport {
+pub(crate) struct SnapshotReport {
     /// Snapshots made for other members, and snapshots received from them.
-    pub created: u64,
-    pub received: u64,
+    pub(crate) created: u64,
+    pub(crate) received: u64,
     /// Whether a snapshot is being made, sent or received.
-    pub is_in_progress: bool,
+    pub(crate) is_in_progress: bool,
     /// The last entry of the newest snapshot, made or received.
-    pub last_index: Index,
-    pub last_term: Term,
+    pub(crate) last_index: Index,
+    pub(crate) last_term: Term,
     /// The size of the latest snapshot that was transferred completely, in either direction.
-    pub last_bytes: u64,
+    pub(crate) last_bytes: u64,
     /// For the latest snapshot created here: the time from its start until a member had received
     /// all of it.
-    pub made_in_ms: Option<Millis>,
+    pub(crate) made_in_ms: Option<Millis>,
 }
 
 /// The apply role's report.
 #[derive(Clone, Debug, Default)]
-pub struct EngineReport {
-    pub applied_index: Index,
+pub(crate) struct EngineReport {
+    pub(crate) applied_index: Index,
     /// Only databases that hold keys.
-    pub databases: Vec<DatabaseReport>,
+    pub(crate) databases: Vec<DatabaseReport>,
     /// Only databases that have been used or have a rule.
     pub(crate) database_stats: Vec<(u8, DatabaseStats)>,
-    pub keyspace: KeyspaceStats,
+    pub(crate) keyspace: KeyspaceStats,
     /// The size of keys and values, as counted for `maxmemory`. It is the same on all nodes.
-    pub memory: usize,
+    pub(crate) memory: usize,
     /// The smallest memory limit among the voters; 0 if none has reported one.
-    pub memory_ceiling: u64,
+    pub(crate) memory_ceiling: u64,
     /// The size above which keys are evicted, or without eviction, `maxmemory`; 0 if there is none.
-    pub memory_bound: usize,
+    pub(crate) memory_bound: usize,
     /// Whether the data is so large that commands that may add to it are rejected.
-    pub rejects_growth: bool,
-    pub forced_evictions: u64,
+    pub(crate) rejects_growth: bool,
+    pub(crate) forced_evictions: u64,
     /// Panics in commands that this node has caught.
-    pub panics: u64,
+    pub(crate) panics: u64,
     /// Deleted keys in the lazy-free queue.
-    pub condemned: usize,
+    pub(crate) condemned: usize,
     /// Cluster-wide: the clients that use WATCH, and the number of keys they watch.
-    pub watching_clients: usize,
-    pub watched_keys: usize,
+    pub(crate) watching_clients: usize,
+    pub(crate) watched_keys: usize,
     /// Cluster-wide: the keys that clients are blocked on.
-    pub blocking_keys: usize,
+    pub(crate) blocking_keys: usize,
     /// Subscriptions of this node's clients: channels, patterns, shard channels.
-    pub pubsub_channels: usize,
-    pub pubsub_patterns: usize,
-    pub pubsub_shard_channels: usize,
+    pub(crate) pubsub_channels: usize,
+    pub(crate) pubsub_patterns: usize,
+    pub(crate) pubsub_shard_channels: usize,
     /// Keys tracked for clients of this node, pairs of key and client, and prefixes.
-    pub tracked_keys: usize,
-    pub tracked_items: usize,
-    pub tracked_prefixes: usize,
-    pub scripts: ScriptReport,
-    pub quarantine: Quarantine,
+    pub(crate) tracked_keys: usize,
+    pub(crate) tracked_items: usize,
+    pub(crate) tracked_prefixes: usize,
+    pub(crate) scripts: ScriptReport,
+    pub(crate) quarantine: Quarantine,
     pub(crate) history: History,
     pub(crate) flushes: Flushes,
     pub(crate) compression: CompressionStats,
     pub(crate) is_compression_behind: bool,
     /// One INFO line for each Redis replica of this node.
-    pub replicas: Vec<String>,
-    pub total_commands: u64,
-    pub total_errors: u64,
+    pub(crate) replicas: Vec<String>,
+    pub(crate) total_commands: u64,
+    pub(crate) total_errors: u64,
     /// Indexed by slot of the command table.
-    pub commands: Vec<CommandStats>,
-    pub histograms: Histograms,
+    pub(crate) commands: Vec<CommandStats>,
+    pub(crate) histograms: Histograms,
     /// The number of error replies by error code.
-    pub errors: Vec<(String, u64)>,
+    pub(crate) errors: Vec<(String, u64)>,
     /// CPU time of the thread that runs the engine.
-    pub thread_cpu: CpuSeconds,
+    pub(crate) thread_cpu: CpuSeconds,
 }
 
 /// Memory and number of scripts and libraries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ScriptReport {
+pub(crate) struct ScriptReport {
     /// Memory of the Lua state that is kept between scripts.
-    pub vm_bytes: usize,
+    pub(crate) vm_bytes: usize,
     /// Memory of the cached scripts.
-    pub bytes: usize,
-    pub cached: usize,
+    pub(crate) bytes: usize,
+    pub(crate) cached: usize,
     /// Memory of the libraries, their number, and the number of their functions.
-    pub library_bytes: usize,
-    pub libraries: usize,
-    pub functions: usize,
+    pub(crate) library_bytes: usize,
+    pub(crate) libraries: usize,
+    pub(crate) functions: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DatabaseReport {
-    pub number: u8,
-    pub keys: usize,
+pub(crate) struct DatabaseReport {
+    pub(crate) number: u8,
+    pub(crate) keys: usize,
     /// Keys with a TTL.
-    pub volatile: usize,
+    pub(crate) volatile: usize,
     /// The average remaining TTL of those keys.
-    pub mean_ttl_ms: Millis,
+    pub(crate) mean_ttl_ms: Millis,
     /// Hashes and sets in which at least one field or member has a TTL.
-    pub expiring_hashes: usize,
+    pub(crate) expiring_hashes: usize,
 }
 
 impl EngineReport {
-    pub fn of(engine: &Engine, applied_index: Index) -> Self {
+    pub(crate) fn of(engine: &Engine, applied_index: Index) -> Self {
         // This runs on the apply role's thread.
         let thread_cpu = process::thread_cpu_seconds();
         Self { thread_cpu, ..Self::default() }.refilled(engine, applied_index)
@@ -223,7 +223,7 @@ impl EngineReport {
     }
 
     /// Updates the report, reusing its buffers. The CPU time is left unchanged.
-    pub fn refilled(mut self, engine: &Engine, applied_index: Index) -> Self {
+    pub(crate) fn refilled(mut self, engine: &Engine, applied_index: Index) -> Self {
         self.commands.clone_from(&engine.stats().commands);
         self.histograms.clone_from(&engine.stats().histograms);
         self.with_totals(engine, applied_index)

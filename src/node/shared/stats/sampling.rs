@@ -21,36 +21,36 @@ use crate::node::shared::stats::report::{EngineReport, RaftReport};
 use crate::numbers::Index;
 
 #[derive(Default)]
-pub struct Sampling {
+pub(crate) struct Sampling {
     /// Whether the node has an HTTP port. Without one, the roles skip the clock reads for the
     /// histograms.
     is_on: AtomicBool,
-    pub raft: Slot<RaftReport>,
-    pub engine: Slot<EngineSample>,
+    pub(crate) raft: Slot<RaftReport>,
+    pub(crate) engine: Slot<EngineSample>,
     pub(crate) keys: Arc<KeySearcher>,
     /// For batches with writes: the time from when a net role submits the batch until it has the
     /// replies.
-    pub commits: Durations,
+    pub(crate) commits: Durations,
     /// The same for read-only batches that need a read index.
-    pub reads: Durations,
+    pub(crate) reads: Durations,
     /// The time to apply a batch of committed entries.
-    pub applies: Durations,
+    pub(crate) applies: Durations,
     /// The number of leader changes that this node has seen.
-    pub leader_changes: AtomicU64,
+    pub(crate) leader_changes: AtomicU64,
     /// The fields of INFO timeline.
     timeline: Mutex<Arc<Vec<(String, String)>>>,
 }
 
 #[derive(Clone, Default)]
-pub struct EngineSample {
+pub(crate) struct EngineSample {
     /// Excludes the thread's CPU time, which the HTTP server reads from `thread_stat` itself.
-    pub report: EngineReport,
-    pub thread_stat: Option<PathBuf>,
+    pub(crate) report: EngineReport,
+    pub(crate) thread_stat: Option<PathBuf>,
 }
 
 /// Holds one role's latest report.
 #[derive(Default)]
-pub struct Slot<T> {
+pub(crate) struct Slot<T> {
     is_requested: AtomicBool,
     report: Mutex<T>,
     filled: Notify,
@@ -58,24 +58,24 @@ pub struct Slot<T> {
 }
 
 impl Sampling {
-    pub fn switch_on(&self) {
+    pub(crate) fn switch_on(&self) {
         self.is_on.store(true, Ordering::Relaxed);
     }
 
     #[inline]
-    pub fn is_on(&self) -> bool {
+    pub(crate) fn is_on(&self) -> bool {
         self.is_on.load(Ordering::Relaxed)
     }
 
     /// Starts a measurement. Returns `None` if there is no work to time, or no HTTP port.
     #[inline]
-    pub fn begin(&self, has_work: bool) -> Option<u64> {
+    pub(crate) fn begin(&self, has_work: bool) -> Option<u64> {
         (self.is_on() && has_work).then(nanoseconds)
     }
 
     /// Precondition: called on the apply role's thread.
     #[inline]
-    pub fn offer_engine(&self, engine: &Engine, applied_index: Index) {
+    pub(crate) fn offer_engine(&self, engine: &Engine, applied_index: Index) {
         self.engine.offer(|sample| {
             sample.report = std::mem::take(&mut sample.report).refilled(engine, applied_index);
             sample.thread_stat.get_or_insert_with(process::thread_stat);
@@ -83,11 +83,11 @@ impl Sampling {
         self.keys.offer(&engine.keyspace);
     }
 
-    pub fn timeline(&self) -> Arc<Vec<(String, String)>> {
+    pub(crate) fn timeline(&self) -> Arc<Vec<(String, String)>> {
         Arc::clone(&lock(&self.timeline))
     }
 
-    pub fn set_timeline(&self, fields: Vec<(String, String)>) {
+    pub(crate) fn set_timeline(&self, fields: Vec<(String, String)>) {
         let mut fields = Arc::new(fields);
         // Swap, so that the old fields are freed after the lock is released.
         std::mem::swap(&mut *lock(&self.timeline), &mut fields);
@@ -97,7 +97,7 @@ impl Sampling {
 impl<T> Slot<T> {
     /// Calls `fill` to update the report, if a new one has been requested.
     #[inline]
-    pub fn offer(&self, fill: impl FnOnce(&mut T)) {
+    pub(crate) fn offer(&self, fill: impl FnOnce(&mut T)) {
         if self.is_requested.load(Ordering::Acquire) {
             self.fill(fill);
         }
@@ -117,18 +117,18 @@ impl<T> Slot<T> {
 
     /// Requests a new report immediately, without waiting to be polled. The future completes when
     /// the role has written it.
-    pub fn ask(&self) -> impl Future<Output = ()> {
+    pub(crate) fn ask(&self) -> impl Future<Output = ()> {
         let filled = self.filled.notified();
         self.is_requested.store(true, Ordering::Release);
         filled
     }
 
-    pub fn last(&self) -> MutexGuard<'_, T> {
+    pub(crate) fn last(&self) -> MutexGuard<'_, T> {
         lock(&self.report)
     }
 
     /// The age of the last report.
-    pub fn age(&self) -> Duration {
+    pub(crate) fn age(&self) -> Duration {
         let filled = self.filled_nanos.load(Ordering::Relaxed);
         Duration::from_nanos(nanoseconds().saturating_sub(filled))
     }

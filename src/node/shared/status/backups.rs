@@ -21,13 +21,13 @@ const SCAN_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The replies to REPLCONF backup-watch.
 pub(crate) mod phase {
-    pub const UP: &str = "up";
-    pub const NO_DATA: &str = "no-data";
-    pub const QUORUM_LOST: &str = "quorum-lost";
+    pub(crate) const UP: &str = "up";
+    pub(crate) const NO_DATA: &str = "no-data";
+    pub(crate) const QUORUM_LOST: &str = "quorum-lost";
     /// The node is shutting down, and may yet need a final backup.
-    pub const STOPPING: &str = "stopping";
+    pub(crate) const STOPPING: &str = "stopping";
     /// The node refuses writes, and waits for this schedule's final backup.
-    pub const FINAL: &str = "final";
+    pub(crate) const FINAL: &str = "final";
 }
 
 #[derive(Default)]
@@ -38,48 +38,48 @@ pub(crate) struct Known {
     inventory: Inventory,
     scanned: Option<Instant>,
     /// The client addresses of the other nodes on the peer list.
-    pub peers: Vec<String>,
+    pub(crate) peers: Vec<String>,
     /// The users for which a cold start on this node would bring back a revoked login.
-    pub revived_users: Vec<String>,
+    pub(crate) revived_users: Vec<String>,
     /// What the last RAFT.CLUSTER INIT or LOAD has asked for.
-    pub requested: Choice,
+    pub(crate) requested: Choice,
     /// What this node loads if it bootstraps a cluster.
-    pub choice: Choice,
+    pub(crate) choice: Choice,
     /// The slots with which this node would enroll its shard, once it has decided.
-    pub initial_slots: Option<SlotSet>,
+    pub(crate) initial_slots: Option<SlotSet>,
     /// Why the loaded data may be incomplete, until an operator accepts it.
-    pub warnings: Vec<String>,
+    pub(crate) warnings: Vec<String>,
     /// An operator has accepted the loaded data, although other shards may lack their part.
-    pub is_accepted: bool,
+    pub(crate) is_accepted: bool,
     /// As of the last applied entry.
-    pub history: History,
+    pub(crate) history: History,
     schedules: BTreeMap<u64, Schedule>,
-    pub last_poll: Option<Instant>,
-    pub is_stopping: bool,
-    pub awaits_final: bool,
+    pub(crate) last_poll: Option<Instant>,
+    pub(crate) is_stopping: bool,
+    pub(crate) awaits_final: bool,
     /// Some schedule has saved the final backup.
-    pub has_final: bool,
+    pub(crate) has_final: bool,
     /// SHUTDOWN NOSAVE was received.
-    pub skips_final: bool,
+    pub(crate) skips_final: bool,
 }
 
 pub(crate) struct Schedule {
     polled: Instant,
     /// Why its last backup has failed; empty if it has not.
-    pub failure: String,
+    pub(crate) failure: String,
     /// It runs on this node's machine.
-    pub is_local: bool,
-    pub has_final: bool,
+    pub(crate) is_local: bool,
+    pub(crate) has_final: bool,
 }
 
 impl Backups {
-    pub fn lock(&self) -> MutexGuard<'_, Known> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Known> {
         lock(&self.0)
     }
 }
 
 impl Known {
-    pub fn inventory(&self) -> Inventory {
+    pub(crate) fn inventory(&self) -> Inventory {
         let inventory = self.inventory.clone();
         if self.scanned.is_none_or(|at| at.elapsed() < SCAN_TIMEOUT) {
             return inventory;
@@ -88,12 +88,12 @@ impl Known {
         Inventory { source: Source::Unreadable, error, files: Vec::new(), ..inventory }
     }
 
-    pub fn set_inventory(&mut self, summary: Inventory) {
+    pub(crate) fn set_inventory(&mut self, summary: Inventory) {
         (self.inventory, self.scanned) = (summary, Some(Instant::now()));
     }
 
     /// Logs and keeps a warning about the loaded data.
-    pub fn warn(&mut self, warning: String) {
+    pub(crate) fn warn(&mut self, warning: String) {
         if !self.warnings.contains(&warning) {
             log::warn!("the loaded data may be incomplete: {warning}");
             self.warnings.push(warning);
@@ -101,7 +101,7 @@ impl Known {
     }
 
     /// Records a schedule's poll. `None` if there are too many.
-    pub fn poll(&mut self, id: u64) -> Option<&mut Schedule> {
+    pub(crate) fn poll(&mut self, id: u64) -> Option<&mut Schedule> {
         self.schedules.retain(|_, it| it.polled.elapsed() < SCHEDULE_TIMEOUT);
         if self.schedules.len() >= SCHEDULES_MAX && !self.schedules.contains_key(&id) {
             return None;
@@ -111,11 +111,11 @@ impl Known {
         Some(self.schedules.entry(id).and_modify(|it| it.polled = polled).or_insert(new))
     }
 
-    pub fn schedules(&self) -> impl Iterator<Item = &Schedule> {
+    pub(crate) fn schedules(&self) -> impl Iterator<Item = &Schedule> {
         self.schedules.values().filter(|it| it.polled.elapsed() < SCHEDULE_TIMEOUT)
     }
 
-    pub fn failure(&self) -> Option<String> {
+    pub(crate) fn failure(&self) -> Option<String> {
         self.schedules().map(|it| &it.failure).find(|it| !it.is_empty()).cloned()
     }
 }

@@ -10,12 +10,12 @@ pub(crate) struct FullReports(Mutex<Vec<ClientHandle>>);
 
 impl FullReports {
     /// Call before sending the request.
-    pub fn add(&self, client: ClientHandle) {
+    pub(crate) fn add(&self, client: ClientHandle) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).push(client);
     }
 
     /// Returns whether the client was listed.
-    pub fn remove(&self, client: ClientHandle) -> bool {
+    pub(crate) fn remove(&self, client: ClientHandle) -> bool {
         let mut clients = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         clients.iter().position(|it| *it == client).map(|at| clients.swap_remove(at)).is_some()
     }

@@ -10,7 +10,7 @@ use crate::engine::state::import::Import;
 use crate::node::shared::mail::{Mailbox, ToNet};
 
 #[derive(Default)]
-pub struct Importing {
+pub(crate) struct Importing {
     pub(in crate::node) known: Mutex<Known>,
     /// Notified when `known` changes.
     pub(in crate::node) news: Condvar,
@@ -22,7 +22,7 @@ pub struct Importing {
     members: Mutex<Vec<String>>,
     /// The net role that proposes the imported units.
     pub(in crate::node) net: OnceLock<Mailbox<ToNet>>,
-    pub transfer: Transfer,
+    pub(crate) transfer: Transfer,
     pub(in crate::node) probes: Mutex<Vec<Probe>>,
 }
 
@@ -68,13 +68,13 @@ pub(in crate::node) enum Loading {
 
 /// The progress of this node's session, for INFO.
 #[derive(Default)]
-pub struct Transfer {
+pub(crate) struct Transfer {
     /// Time of the last input, in milliseconds since the start of the node, plus 1; 0 without any.
     last_io_ms: AtomicU64,
     /// Bytes of the source's snapshot read so far. `total_bytes` is 0 if the source does not
     /// announce the size.
-    pub read_bytes: AtomicU64,
-    pub total_bytes: AtomicU64,
+    pub(crate) read_bytes: AtomicU64,
+    pub(crate) total_bytes: AtomicU64,
 }
 
 impl Transfer {
@@ -84,7 +84,7 @@ impl Transfer {
     }
 
     /// Seconds since the last input from the source.
-    pub fn idle_seconds(&self, started: Instant) -> Option<u64> {
+    pub(crate) fn idle_seconds(&self, started: Instant) -> Option<u64> {
         let at_ms = self.last_io_ms.load(Ordering::Relaxed).checked_sub(1)?;
         Some((started.elapsed().as_millis() as u64).saturating_sub(at_ms) / 1000)
     }
@@ -93,33 +93,33 @@ impl Transfer {
 impl Importing {
     /// Sets the net role that proposes the imported units. The mailbox must be usable from any
     /// thread.
-    pub fn set_net(&self, net: Mailbox<ToNet>) {
+    pub(crate) fn set_net(&self, net: Mailbox<ToNet>) {
         // It fails only if the net role is set already.
         let _ = self.net.set(net);
     }
 
     /// Whether client writes are refused, as of the last applied entry.
     #[inline]
-    pub fn refuses_writes(&self) -> bool {
+    pub(crate) fn refuses_writes(&self) -> bool {
         self.refuses_writes.load(Ordering::Relaxed)
     }
 
     /// Whether the file of `--load` is being read.
-    pub fn is_loading(&self) -> bool {
+    pub(crate) fn is_loading(&self) -> bool {
         self.lock().loading == Loading::InProgress
     }
 
     /// Whether this node has loaded and applied the whole file of `--load`.
-    pub fn has_loaded(&self) -> bool {
+    pub(crate) fn has_loaded(&self) -> bool {
         self.lock().loading == Loading::Done
     }
 
     /// The import as this node has applied it.
-    pub fn state(&self) -> Import {
+    pub(crate) fn state(&self) -> Import {
         self.lock().import.clone()
     }
 
-    pub fn link_error(&self) -> String {
+    pub(crate) fn link_error(&self) -> String {
         self.lock().link_error.clone()
     }
 
@@ -131,13 +131,13 @@ impl Importing {
     }
 
     /// Ends the session, because some of its units were aborted.
-    pub fn note_given_up(&self) {
+    pub(crate) fn note_given_up(&self) {
         self.lock().aborted += 1;
         self.news.notify_all();
     }
 
     /// Sets the client addresses of the cluster's members.
-    pub fn set_members(&self, addresses: Vec<String>) {
+    pub(crate) fn set_members(&self, addresses: Vec<String>) {
         *self.members.lock().unwrap_or_else(PoisonError::into_inner) = addresses;
     }
 
@@ -145,7 +145,7 @@ impl Importing {
         self.members.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    pub fn is_member(&self, address: &str) -> bool {
+    pub(crate) fn is_member(&self, address: &str) -> bool {
         let members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
         members.iter().any(|member| member == address)
     }

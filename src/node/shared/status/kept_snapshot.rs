@@ -23,46 +23,46 @@ pub(crate) struct KeptSnapshot(Mutex<Store>);
 
 #[derive(Default)]
 pub(crate) struct Store {
-    pub complete: Option<Snapshot>,
-    pub draft: Option<Snapshot>,
-    pub is_automatic: bool,
+    pub(crate) complete: Option<Snapshot>,
+    pub(crate) draft: Option<Snapshot>,
+    pub(crate) is_automatic: bool,
     /// How many were skipped or dropped for lack of memory.
-    pub skipped: u64,
+    pub(crate) skipped: u64,
     /// That has happened since the last complete one.
-    pub is_skipping: bool,
-    pub in_use_until_ms: Millis,
+    pub(crate) is_skipping: bool,
+    pub(crate) in_use_until_ms: Millis,
 }
 
 pub(crate) struct Snapshot {
-    pub index: Index,
-    pub level: Level,
+    pub(crate) index: Index,
+    pub(crate) level: Level,
     /// When it was taken, on the cluster clock.
-    pub unix_ms: Millis,
+    pub(crate) unix_ms: Millis,
     /// The same moment on the log clock.
-    pub log_ms: Millis,
-    pub databases: Vec<Database>,
+    pub(crate) log_ms: Millis,
+    pub(crate) databases: Vec<Database>,
     /// The engine's chunks, without the consensus state.
-    pub chunks: Vec<Payload>,
+    pub(crate) chunks: Vec<Payload>,
     /// Their size.
-    pub charge: Charge,
+    pub(crate) charge: Charge,
 }
 
 impl Snapshot {
     /// Returns its memory to the system at once. The ledger's own purges are rate-limited, and one
     /// has just run, so the next check would count this memory and drop the other snapshot too.
-    pub fn release(self) {
+    pub(crate) fn release(self) {
         drop(self);
         gauge::purge_and_measure();
     }
 }
 
 impl KeptSnapshot {
-    pub fn lock(&self) -> MutexGuard<'_, Store> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Store> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Call it before allocating `bytes` at once, which cannot wait for the raft role's tick.
-    pub fn make_room(&self, ledger: &Ledger, bytes: u64) {
+    pub(crate) fn make_room(&self, ledger: &Ledger, bytes: u64) {
         if ledger.dispensable() > 0 {
             self.lock().give_way(ledger, bytes);
         }
@@ -71,7 +71,12 @@ impl KeptSnapshot {
 
 impl Store {
     /// A chunk of the snapshot at `index`, and whether it is the last.
-    pub fn read(&mut self, index: Index, number: usize, now_ms: Millis) -> Option<(Payload, bool)> {
+    pub(crate) fn read(
+        &mut self,
+        index: Index,
+        number: usize,
+        now_ms: Millis,
+    ) -> Option<(Payload, bool)> {
         let chunks = &self.complete.as_ref().filter(|it| it.index == index)?.chunks;
         let chunk = chunks.get(number)?.clone();
         let is_last = number + 1 == chunks.len();
@@ -79,13 +84,13 @@ impl Store {
         Some((chunk, is_last))
     }
 
-    pub fn complete_bytes(&self) -> usize {
+    pub(crate) fn complete_bytes(&self) -> usize {
         self.complete.as_ref().map_or(0, |it| it.charge.bytes())
     }
 
     /// Frees automatic snapshots unless they fit into `maxmemory` together with the data, and
     /// memory stays plentiful with `bytes` more.
-    pub fn give_way(&mut self, ledger: &Ledger, bytes: u64) {
+    pub(crate) fn give_way(&mut self, ledger: &Ledger, bytes: u64) {
         let mut held = 0;
         if self.is_automatic {
             for place in [&mut self.draft, &mut self.complete] {
@@ -99,7 +104,7 @@ impl Store {
     }
 
     /// Counts and logs a snapshot for which there is no memory, if an interval is configured.
-    pub fn warn(&mut self, action: &str, index: Index) {
+    pub(crate) fn warn(&mut self, action: &str, index: Index) {
         if self.is_automatic {
             return;
         }

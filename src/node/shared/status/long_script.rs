@@ -55,12 +55,12 @@ pub(crate) fn stall_timeout(settings: &Live) -> Option<Duration> {
 
 /// The state of the script, as net roles see it.
 #[derive(Default)]
-pub struct LongScript(AtomicU8);
+pub(crate) struct LongScript(AtomicU8);
 
 impl LongScript {
     /// Whether new commands may be refused.
     #[inline]
-    pub fn is_busy(&self) -> bool {
+    pub(crate) fn is_busy(&self) -> bool {
         self.has(!(TIMED | SLOW))
     }
 
@@ -113,7 +113,11 @@ impl LongScript {
 
     /// The reply to a command while a long script runs; `None` if the command is handled as usual.
     #[cold]
-    pub fn answer(&self, spec: &CommandSpec, words: &[&[u8]]) -> Option<Result<(), CommandError>> {
+    pub(crate) fn answer(
+        &self,
+        spec: &CommandSpec,
+        words: &[&[u8]],
+    ) -> Option<Result<(), CommandError>> {
         let state = self.0.load(Relaxed);
         let meant = words.get(1).and_then(|name| spec.subcommand(name)).unwrap_or(spec);
         let is_allowed = meant.flags.contains(Flags::ALLOW_BUSY) && meant.name != "kill";
@@ -146,8 +150,8 @@ impl LongScript {
 
 /// What the engine's hooks can reach of the node.
 pub(crate) struct Overseer {
-    pub shared: Arc<Shared>,
-    pub settings: Live,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) settings: Live,
     pass: Box<dyn FnMut()>,
     /// When a hook was first called during the current batch.
     batch_began: Duration,
@@ -161,7 +165,7 @@ thread_local! {
 
 /// Watches the scripts that run on the calling thread. `pass` runs the other roles of its core
 /// once.
-pub fn oversee(shared: Arc<Shared>, settings: Live, pass: impl FnMut() + 'static) {
+pub(crate) fn oversee(shared: Arc<Shared>, settings: Live, pass: impl FnMut() + 'static) {
     let (pass, batch_began) = (Box::new(pass), Duration::ZERO);
     OVERSEER.set(Some(Overseer { shared, settings, pass, batch_began, seen: None }));
 }
@@ -171,12 +175,12 @@ fn uptime() -> Duration {
 }
 
 /// Stops watching in a forked process, which must not touch its parent's sockets.
-pub fn abandon() {
+pub(crate) fn abandon() {
     std::mem::forget(OVERSEER.take());
 }
 
 /// The [`crate::engine::script::Look`] of a node.
-pub fn look(running: Option<Running>) -> bool {
+pub(crate) fn look(running: Option<Running>) -> bool {
     with_overseer(|it| it.look(running)).unwrap_or(false)
 }
 
@@ -194,7 +198,7 @@ pub(crate) fn with_overseer<T>(work: impl FnOnce(&mut Overseer) -> T) -> Option<
 }
 
 impl Overseer {
-    pub fn run_other_roles(&mut self) {
+    pub(crate) fn run_other_roles(&mut self) {
         let _scope = panics::Scope::aborting();
         (self.pass)();
     }

@@ -4,13 +4,13 @@
 //! Each struct is aligned to a cache line, so that writers on different cores do not contend.
 
 pub(crate) mod backups;
-pub mod defrag_status;
+pub(crate) mod defrag_status;
 pub(crate) mod full_reports;
-pub mod importing;
+pub(crate) mod importing;
 pub(crate) mod kept_snapshot;
-pub mod long_script;
+pub(crate) mod long_script;
 pub(crate) mod room_status;
-pub mod state;
+pub(crate) mod state;
 pub(crate) mod transfers;
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering};
@@ -30,32 +30,32 @@ use crate::numbers::Boot;
 
 /// Written by the raft role.
 #[repr(align(64))]
-pub struct RaftStatus {
+pub(crate) struct RaftStatus {
     /// This node's member id; 0 until it has one.
-    pub member: AtomicU64,
-    pub leads: AtomicBool,
+    pub(crate) member: AtomicU64,
+    pub(crate) leads: AtomicBool,
     /// A hint that the apply role has a read lease.
     pub(crate) has_lease: AtomicBool,
     /// The last term in which this node was elected; 0 if there is none.
-    pub led_term: AtomicU64,
+    pub(crate) led_term: AtomicU64,
     /// This node has no cluster, and no node that it can reach has data.
-    pub waits_for_others: AtomicBool,
+    pub(crate) waits_for_others: AtomicBool,
     /// Asks the apply role for a wake-up when [`ApplyStatus::survived_index`] advances. The apply
     /// role clears the flag when it sends one.
-    pub is_survival_awaited: AtomicBool,
+    pub(crate) is_survival_awaited: AtomicBool,
     /// The last level in the log, which may not be applied yet.
     pub(crate) log_level: AtomicU32,
     /// The apply role has published every change to the users that was acknowledged before this
     /// time, or the acknowledgement waits for this node.
     pub(crate) current_until_ms: AtomicU64,
     /// The log clock; 0 while the log is empty.
-    pub log_ms: AtomicU64,
+    pub(crate) log_ms: AtomicU64,
     /// How far the cluster clock is ahead of this machine's wall clock.
-    pub clock_offset_ms: AtomicI64,
+    pub(crate) clock_offset_ms: AtomicI64,
     /// How often this machine's wall clock has jumped.
-    pub clock_jumps: AtomicU64,
+    pub(crate) clock_jumps: AtomicU64,
     /// The process is close to its memory limit, so the net roles slow down or refuse writes.
-    pub is_short_of_memory: AtomicBool,
+    pub(crate) is_short_of_memory: AtomicBool,
     /// It is so short that even a cache must not grow.
     pub(crate) is_memory_exhausted: AtomicBool,
     /// This node is so far behind the majority that it refuses requests.
@@ -65,15 +65,15 @@ pub struct RaftStatus {
     /// Committed entries wait for its engine, but only because of load.
     pub(crate) is_busy: AtomicBool,
     /// Bytes left below the memory limit, as last measured.
-    pub memory_headroom: AtomicUsize,
+    pub(crate) memory_headroom: AtomicUsize,
     /// What the leader may append in this tick; `usize::MAX` unless a transfer paces writers.
     pub(crate) paced_bytes: AtomicUsize,
     /// Incremented to make all cores return freed memory to the operating system.
-    pub memory_returns: AtomicU64,
+    pub(crate) memory_returns: AtomicU64,
     /// How often this node has recovered automatically from the loss of a majority.
-    pub survived_losses: AtomicU64,
+    pub(crate) survived_losses: AtomicU64,
     /// Chunks of incoming snapshots that the apply role has loaded.
-    pub snapshot_chunks_read: AtomicU64,
+    pub(crate) snapshot_chunks_read: AtomicU64,
     joins: Mutex<Vec<JoinStatus>>,
 }
 
@@ -114,15 +114,15 @@ impl Default for RaftStatus {
 
 /// Written by the apply role.
 #[repr(align(64))]
-pub struct ApplyStatus {
-    pub applied_index: AtomicU64,
+pub(crate) struct ApplyStatus {
+    pub(crate) applied_index: AtomicU64,
     /// Like `applied_index`, but published after every run, because followers wait for it.
-    pub survived_index: AtomicU64,
+    pub(crate) survived_index: AtomicU64,
     /// The read passes that were answered under a read lease.
-    pub lease_reads: AtomicU64,
+    pub(crate) lease_reads: AtomicU64,
     /// The earliest expiry time, in Unix milliseconds; `u64::MAX` if there is none. The leader
     /// appends an entry that advances the log clock past it.
-    pub next_deadline_ms: AtomicU64,
+    pub(crate) next_deadline_ms: AtomicU64,
     /// More keys have expired than the entries so far could remove.
     pub(crate) is_expiry_behind: AtomicBool,
     /// The total time spent on entries. A follower leaves out its own, which include its clients'
@@ -131,37 +131,37 @@ pub struct ApplyStatus {
     /// The position within its entry of the request that has crashed the last dry run.
     pub(crate) fatal_position: AtomicU32,
     /// The shard has keys of lost slots to delete.
-    pub has_garbage: AtomicBool,
+    pub(crate) has_garbage: AtomicBool,
     /// The bytes that count towards `maxmemory`.
-    pub data_bytes: AtomicUsize,
+    pub(crate) data_bytes: AtomicUsize,
     /// Their real memory.
-    pub footprint: AtomicUsize,
+    pub(crate) footprint: AtomicUsize,
     /// Kept only during an import: the ceiling, or else this node's limit.
     pub(crate) ceiling_bytes: AtomicU64,
     /// The highest value that `data_bytes` has had.
-    pub data_bytes_peak: AtomicUsize,
-    pub defrag: DefragStatus,
+    pub(crate) data_bytes_peak: AtomicUsize,
+    pub(crate) defrag: DefragStatus,
     /// `u64::MAX` stands for `None`.
     reclaiming_bytes: AtomicU64,
     pub(crate) room: RoomStatus,
     /// Flushed keys are still being freed.
-    pub is_freeing: AtomicBool,
+    pub(crate) is_freeing: AtomicBool,
     /// Commands that may need more memory are refused.
-    pub denies_growth: AtomicBool,
+    pub(crate) denies_growth: AtomicBool,
     /// The members share LRU/LFU data, because an eviction policy is set.
-    pub shares_usage: AtomicBool,
+    pub(crate) shares_usage: AtomicBool,
     /// The data is a cache that takes writes even under memory pressure.
-    pub can_make_room: AtomicBool,
+    pub(crate) can_make_room: AtomicBool,
     /// Bytes that may be written to a cache before writers must wait for eviction; `usize::MAX` if
     /// they never have to.
-    pub write_room: AtomicUsize,
+    pub(crate) write_room: AtomicUsize,
     /// The bound of a cache while no voter is under memory pressure; 0 if there is none.
-    pub planned_bound: AtomicUsize,
+    pub(crate) planned_bound: AtomicUsize,
     /// Bulk loads should wait until the leader has compressed what they have sent.
     pub(crate) is_compression_behind: AtomicBool,
     /// The size of the databases that a cache never evicts from.
     pub(crate) protected_bytes: AtomicUsize,
-    pub is_any_voter_short: AtomicBool,
+    pub(crate) is_any_voter_short: AtomicBool,
     /// A voter has reported `only_deletes`, which then applies to all nodes.
     pub(crate) is_any_voter_leaking: AtomicBool,
     /// The node takes only reads and deletions, for lack of memory.
@@ -169,7 +169,7 @@ pub struct ApplyStatus {
     /// The node has stopped applying entries for lack of memory.
     pub(crate) waits_for_memory: AtomicBool,
     /// The cluster-wide settings are initialised, so a leader does not propose its own.
-    pub has_cluster_settings: AtomicBool,
+    pub(crate) has_cluster_settings: AtomicBool,
     level: AtomicU32,
     /// The limit shifted left by one, with the lowest bit set if memory is short; 0 for no report.
     memory_report: AtomicU64,
@@ -187,9 +187,9 @@ pub struct ApplyStatus {
 /// The progress of the snapshot that is being loaded.
 #[derive(Clone, Copy)]
 pub(crate) struct SnapshotLoad {
-    pub started: Instant,
+    pub(crate) started: Instant,
     /// The memory that the keys so far take, which is comparable with the sender's `mem_logical`.
-    pub bytes: u64,
+    pub(crate) bytes: u64,
 }
 
 impl Default for ApplyStatus {
@@ -260,23 +260,23 @@ impl ApplyStatus {
 
     /// The level of the cluster at the last applied entry.
     #[inline]
-    pub fn level(&self) -> Level {
+    pub(crate) fn level(&self) -> Level {
         Level::from_hello(self.level.load(Ordering::Acquire))
     }
 
-    pub fn set_level(&self, level: Level) {
+    pub(crate) fn set_level(&self, level: Level) {
         self.level.store(level.to_hello(), Ordering::Release);
     }
 
     /// This member's memory report at the last applied entry.
-    pub fn memory_report(&self) -> Option<MemoryReport> {
+    pub(crate) fn memory_report(&self) -> Option<MemoryReport> {
         let word = self.memory_report.load(Ordering::Acquire);
         let data_cap = Some(self.reported_cap.load(Ordering::Relaxed)).filter(|cap| *cap > 0);
         let report = MemoryReport { limit_bytes: word >> 1, is_short: word & 1 == 1, data_cap };
         (word != 0).then_some(report)
     }
 
-    pub fn set_memory_report(&self, report: Option<MemoryReport>) {
+    pub(crate) fn set_memory_report(&self, report: Option<MemoryReport>) {
         let word = report.map_or(0, |it| it.limit_bytes << 1 | u64::from(it.is_short));
         self.reported_cap.store(report.and_then(|it| it.data_cap).unwrap_or(0), Ordering::Relaxed);
         self.memory_report.store(word, Ordering::Release);
@@ -285,10 +285,10 @@ impl ApplyStatus {
 
 /// Written by the net roles.
 #[repr(align(64))]
-pub struct NetStatus {
-    pub client_ids: ClientIds,
+pub(crate) struct NetStatus {
+    pub(crate) client_ids: ClientIds,
     /// During shutdown: how many net roles have closed their clients and ended their sessions.
-    pub drained_nets: AtomicUsize,
+    pub(crate) drained_nets: AtomicUsize,
     /// The memory that the subscriptions of all clients take.
     pub(crate) subscription_bytes: AtomicUsize,
     /// The sessions that run forwarded requests.
@@ -298,7 +298,7 @@ pub struct NetStatus {
 }
 
 impl NetStatus {
-    pub fn new(boot: Boot) -> Self {
+    pub(crate) fn new(boot: Boot) -> Self {
         Self {
             client_ids: ClientIds::new(boot),
             drained_nets: AtomicUsize::new(0),
@@ -312,42 +312,42 @@ impl NetStatus {
 
 /// Set by whoever asks the node to stop, and read by the main thread, which stops it.
 #[derive(Default)]
-pub struct ExitRequest {
+pub(crate) struct ExitRequest {
     /// SHUTDOWN NOW: do not wait for other nodes.
-    pub stop_now: AtomicBool,
+    pub(crate) stop_now: AtomicBool,
     /// SHUTDOWN LEAVE: leave the cluster.
-    pub stop_leaves: AtomicBool,
+    pub(crate) stop_leaves: AtomicBool,
     /// Another survivor of a lost majority has recovered the cluster without this node.
-    pub left_behind: AtomicBool,
+    pub(crate) left_behind: AtomicBool,
 }
 
 /// Counted by the net roles, shown by INFO.
 #[derive(Default)]
 #[repr(align(64))]
-pub struct ClientCounters {
-    pub connected: AtomicUsize,
+pub(crate) struct ClientCounters {
+    pub(crate) connected: AtomicUsize,
     /// Clients with at least one subscription.
-    pub subscribed: AtomicUsize,
+    pub(crate) subscribed: AtomicUsize,
     /// Clients that are blocked in BLPOP and similar commands.
-    pub blocked: AtomicUsize,
+    pub(crate) blocked: AtomicUsize,
     /// Clients with CLIENT TRACKING on.
-    pub tracking: AtomicUsize,
-    pub accepted: AtomicU64,
-    pub rejected: AtomicU64,
-    pub commands: AtomicU64,
-    pub input_bytes: AtomicU64,
-    pub output_bytes: AtomicU64,
-    pub output_limit_closed: AtomicU64,
-    pub query_limit_closed: AtomicU64,
+    pub(crate) tracking: AtomicUsize,
+    pub(crate) accepted: AtomicU64,
+    pub(crate) rejected: AtomicU64,
+    pub(crate) commands: AtomicU64,
+    pub(crate) input_bytes: AtomicU64,
+    pub(crate) output_bytes: AtomicU64,
+    pub(crate) output_limit_closed: AtomicU64,
+    pub(crate) query_limit_closed: AtomicU64,
     /// Clients disconnected by `maxmemory-clients` or the clients pool.
-    pub evicted: AtomicU64,
+    pub(crate) evicted: AtomicU64,
     /// The total bytes in client buffers, as last measured.
-    pub buffer_bytes: AtomicU64,
+    pub(crate) buffer_bytes: AtomicU64,
 }
 
 impl ClientCounters {
     /// Resets the cumulative counters, and keeps the gauges.
-    pub fn reset(&self) {
+    pub(crate) fn reset(&self) {
         let Self {
             connected: _,
             subscribed: _,

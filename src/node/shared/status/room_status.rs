@@ -19,21 +19,21 @@ impl RoomStatus {
     /// The size from which a request needs a reservation. `None` unless the data is a cache that
     /// can make room.
     #[inline]
-    pub fn large_bytes(&self) -> Option<usize> {
+    pub(crate) fn large_bytes(&self) -> Option<usize> {
         Some(self.large_bytes.load(Relaxed)).filter(|bytes| *bytes > 0)
     }
 
     #[inline]
-    pub fn has_reservations(&self) -> bool {
+    pub(crate) fn has_reservations(&self) -> bool {
         self.has_reservations.load(Relaxed)
     }
 
-    pub fn applied(&self) -> MutexGuard<'_, (Reservations, Readiness)> {
+    pub(crate) fn applied(&self) -> MutexGuard<'_, (Reservations, Readiness)> {
         self.applied.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     #[inline]
-    pub fn publish(&self, keyspace: &Keyspace) {
+    pub(crate) fn publish(&self, keyspace: &Keyspace) {
         self.large_bytes.store(keyspace.large_request_bytes().unwrap_or(0), Relaxed);
         let reservations = keyspace.reservations();
         if !reservations.is_empty() || self.has_reservations() {

@@ -21,7 +21,7 @@ pub(crate) const DIVERGED: &str =
 pub(crate) const STALE: &str = "LOADING this node is too far behind the cluster; use another node";
 
 /// The error that a removed node returns for data commands and to blocked clients.
-pub const REMOVED: &str = "NOCLUSTER No Raft Cluster (this node has been removed)";
+pub(crate) const REMOVED: &str = "NOCLUSTER No Raft Cluster (this node has been removed)";
 
 pub(crate) const JOINING: &str = "LOADING No Raft Cluster (joining now)";
 
@@ -37,7 +37,7 @@ pub(crate) const OUTCOME_UNKNOWN: &str = "TIMEOUT not committed yet";
 
 /// The states of a node: RedisRaft's, and a few of our own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NodeState {
+pub(crate) enum NodeState {
     /// Not in a cluster, and waiting for an operator.
     Uninitialized,
     /// Not admitted yet, or admitted and still catching up.
@@ -57,7 +57,7 @@ pub enum NodeState {
 
 /// Something that may change the state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NodeEvent {
+pub(crate) enum NodeEvent {
     /// The node has no cluster, and will not get one without an operator.
     AwaitsOperator,
     /// The node is looking for a cluster, asking for admission, or has just entered one.
@@ -94,7 +94,7 @@ impl NodeState {
 
     /// The transition table. An event that does not apply leaves the state unchanged: events come
     /// from several threads, so one may arrive late.
-    pub fn after(self, event: NodeEvent) -> Self {
+    pub(crate) fn after(self, event: NodeEvent) -> Self {
         use NodeEvent as E;
         use NodeState::{Joining, QuorumLost, Removed, Stopped, Stopping};
         use NodeState::{Uninitialized, Up, Wrong};
@@ -116,7 +116,7 @@ impl NodeState {
     }
 
     /// The value of `raft_state` in INFO.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Uninitialized => "uninitialized",
             Self::Joining => "joining",
@@ -130,7 +130,7 @@ impl NodeState {
 
     /// The error for data commands, with RedisRaft's text; `None` if they are served. A joining
     /// node uses Redis's `LOADING`, which tells clients that nothing ran and that they can retry.
-    pub fn refusal(self) -> Option<&'static str> {
+    pub(crate) fn refusal(self) -> Option<&'static str> {
         match self {
             // Without a quorum, commands wait and then time out, as they do without a leader.
             Self::Up | Self::QuorumLost | Self::Stopping | Self::Stopped => None,
@@ -148,12 +148,12 @@ pub(crate) struct AtomicState(AtomicU8);
 
 impl AtomicState {
     #[inline]
-    pub fn get(&self) -> NodeState {
+    pub(crate) fn get(&self) -> NodeState {
         NodeState::ALL[usize::from(self.0.load(Ordering::Acquire))]
     }
 
     /// Replaces the state with `next` of it. Returns whether that changed it.
-    pub fn update(&self, next: impl Fn(NodeState) -> NodeState) -> bool {
+    pub(crate) fn update(&self, next: impl Fn(NodeState) -> NodeState) -> bool {
         let next = |number: u8| next(NodeState::ALL[usize::from(number)]);
         let change = |number: u8| Some(next(number) as u8).filter(|next| *next != number);
         let previous = self.0.fetch_update(Ordering::AcqRel, Ordering::Acquire, change);

@@ -6,19 +6,19 @@ use crate::numbers::{MemberId, Millis};
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Transfer {
     /// What the receiver has taken so far.
-    pub delivered: usize,
+    pub(crate) delivered: usize,
     /// An estimate of the rest of the snapshot.
-    pub left: usize,
+    pub(crate) left: usize,
     /// The changes that are kept for the receiver.
-    pub backlog: usize,
+    pub(crate) backlog: usize,
     /// Copy-on-write data, apart from the largest value that was preserved whole.
-    pub copies: usize,
+    pub(crate) copies: usize,
     /// While changes are being sent: their total so far, including the backlog.
-    pub changes: Option<usize>,
+    pub(crate) changes: Option<usize>,
     /// How much more the transfer may retain, if the node has the memory.
-    pub room: usize,
+    pub(crate) room: usize,
     /// The size of the next item, if the receiver can only acknowledge all of it.
-    pub next_item: usize,
+    pub(crate) next_item: usize,
 }
 
 /// The transfers that the apply role sends: a backup, and a slot migration.
@@ -27,11 +27,11 @@ pub(crate) type Exports = [Option<Transfer>; 2];
 /// The leader's view of a member that is loading a snapshot, or the log after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct JoinStatus {
-    pub member: MemberId,
-    pub has_snapshot: bool,
-    pub percent: u64,
+    pub(crate) member: MemberId,
+    pub(crate) has_snapshot: bool,
+    pub(crate) percent: u64,
     /// `None` while too little has arrived to tell.
-    pub seconds_left: Option<u64>,
+    pub(crate) seconds_left: Option<u64>,
     /// For how long writers have had to wait.
-    pub paced_ms: Millis,
+    pub(crate) paced_ms: Millis,
 }

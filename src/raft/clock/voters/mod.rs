@@ -38,10 +38,10 @@ type PerVoter<T> = SmallVec<[T; 8]>;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ClockReport {
     /// The sender's clocks.
-    pub sent_ms: Millis,
-    pub wall_ms: Millis,
+    pub(crate) sent_ms: Millis,
+    pub(crate) wall_ms: Millis,
     /// A time on the receiver's monotonic clock that precedes this report, or 0.
-    pub echo_ms: Millis,
+    pub(crate) echo_ms: Millis,
 }
 
 /// A majority of the clocks shows at least the first time, and a majority at most the second. If
@@ -51,7 +51,7 @@ pub(crate) struct Majority(i64, i64);
 
 impl Majority {
     /// `known` has the bounds on some of `count` clocks. Returns `None` if they are too few.
-    pub fn of(known: &[RangeInclusive<i64>], count: usize) -> Option<Self> {
+    pub(crate) fn of(known: &[RangeInclusive<i64>], count: usize) -> Option<Self> {
         let sorted = |bound: fn(&RangeInclusive<i64>) -> &i64| {
             let mut all: PerVoter<_> = known.iter().map(|it| *bound(it)).collect();
             all.sort_unstable();
@@ -62,7 +62,7 @@ impl Majority {
     }
 
     /// The time nearest to `ms` that no majority contradicts.
-    pub fn nearest(self, ms: i64) -> i64 {
+    pub(crate) fn nearest(self, ms: i64) -> i64 {
         ms.max(self.0).min(self.1)
     }
 }
@@ -93,7 +93,7 @@ pub(crate) struct VoterClocks {
 
 impl VoterClocks {
     /// Precondition: `now_ms` was read after the report arrived.
-    pub fn on_report(&mut self, from: MemberId, report: ClockReport, now_ms: Millis) {
+    pub(crate) fn on_report(&mut self, from: MemberId, report: ClockReport, now_ms: Millis) {
         let ClockReport { sent_ms, wall_ms, echo_ms } = report;
         let ahead = |read_ms: Millis| wall_ms as i64 - read_ms.min(now_ms) as i64;
         let ahead_ms = (wall_ms >= EARLIEST_MS).then(|| ahead(now_ms)..=ahead(echo_ms));
@@ -102,7 +102,7 @@ impl VoterClocks {
     }
 
     /// Precondition: the monotonic clock was read before the wall clock.
-    pub fn report(&self, to: MemberId, now: Now) -> ClockReport {
+    pub(crate) fn report(&self, to: MemberId, now: Now) -> ClockReport {
         let heard = self.heard.iter().find(|it| it.from == to);
         let echo_ms =
             heard.map_or(0, |it| it.sent_ms + now.monotonic_ms.saturating_sub(it.received_ms));
@@ -125,7 +125,7 @@ impl VoterClocks {
     /// those before it becomes the only voter.
     ///
     /// Precondition: [`VoterClocks::judge`] has just dropped the old reports.
-    pub fn correction_ms(
+    pub(crate) fn correction_ms(
         &self,
         own: MemberId,
         voters: &[MemberId],
@@ -145,7 +145,7 @@ impl VoterClocks {
 
     /// Compares the cluster clock, which shows `cluster_ms`, with those of the voters. Call it
     /// many times per second.
-    pub fn judge(
+    pub(crate) fn judge(
         &mut self,
         own: MemberId,
         voters: &[MemberId],

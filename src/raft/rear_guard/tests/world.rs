@@ -19,40 +19,40 @@ pub(super) const FATAL: u64 = 0;
 const LAG_MS: u64 = 30;
 
 pub(super) struct Member {
-    pub raft: Raft,
+    pub(crate) raft: Raft,
     monitor: Monitor,
-    pub unapplied: VecDeque<Committed>,
+    pub(crate) unapplied: VecDeque<Committed>,
     /// The numbers of the batches that it has applied.
-    pub state: BTreeSet<u64>,
+    pub(crate) state: BTreeSet<u64>,
     /// When the fatal entry that it is applying will crash it.
-    pub crashes_ms: Option<u64>,
+    pub(crate) crashes_ms: Option<u64>,
     paused_until_ms: u64,
 }
 
 pub(super) struct World {
     seed: u64,
-    pub rng: Rng,
-    pub now: u64,
+    pub(crate) rng: Rng,
+    pub(crate) now: u64,
     /// The live members.
-    pub members: Vec<Member>,
+    pub(crate) members: Vec<Member>,
     /// Whether some of the batches are fatal.
-    pub sends_fatal: bool,
+    pub(crate) sends_fatal: bool,
     /// Whether crashed members are restarted, and stalled leaders hand over.
-    pub heals: bool,
+    pub(crate) heals: bool,
     /// The number of restarted processes that have been admitted.
-    pub joins: usize,
+    pub(crate) joins: usize,
     /// Keyed by arrival time and sequence number.
     messages: BTreeMap<(u64, u64), Message>,
     counter: u64,
-    pub acknowledged: BTreeSet<u64>,
+    pub(crate) acknowledged: BTreeSet<u64>,
     /// The longest time that a fatal entry takes to crash a process.
     crash_delay_ms: u64,
     /// The new processes that ask to take the place of crashed members.
     applicants: Vec<Applicant>,
     /// The term in which a fatal entry was first committed.
-    pub fatal_term: Option<u64>,
+    pub(crate) fatal_term: Option<u64>,
     /// Whether a follower was the first to commit it.
-    pub was_committed_early: bool,
+    pub(crate) was_committed_early: bool,
     /// A member submits a batch once in this many passes. Early commits need a quiet log.
     submit_pause: u64,
     /// The member whose messages take `LAG_MS` longer, if any.
@@ -81,13 +81,13 @@ impl Member {
         Self { raft, monitor, unapplied, state, crashes_ms: None, paused_until_ms: 0 }
     }
 
-    pub fn is_stalled(&self) -> bool {
+    pub(crate) fn is_stalled(&self) -> bool {
         self.raft.rear_guard.is_holding_back
     }
 }
 
 impl World {
-    pub fn new(voters: usize, seed: u64) -> Self {
+    pub(crate) fn new(voters: usize, seed: u64) -> Self {
         let fresh = |boot| {
             let (client_address, peer_address) = Default::default();
             FreshNode { slot: format!("node-{boot}"), boot, client_address, peer_address }
@@ -125,7 +125,7 @@ impl World {
         }
     }
 
-    pub fn crash(&mut self, at: usize) {
+    pub(crate) fn crash(&mut self, at: usize) {
         let raft = self.members.remove(at).raft;
         self.counter += 1;
         let own = raft.configuration().member(raft.id());
@@ -231,7 +231,7 @@ impl World {
     }
 
     /// Simulates one millisecond.
-    pub fn step(&mut self) {
+    pub(crate) fn step(&mut self) {
         self.now += 1;
         for at in (0..self.members.len()).rev() {
             let member = &self.members[at];
@@ -246,7 +246,7 @@ impl World {
     }
 
     /// Now and then pauses a member, or transfers the leadership.
-    pub fn disturb(&mut self) {
+    pub(crate) fn disturb(&mut self) {
         let victim = self.pick();
         if self.rng.once_in(400) {
             self.members[victim].paused_until_ms = self.now + self.rng.below(300);
@@ -257,15 +257,15 @@ impl World {
         }
     }
 
-    pub fn pick(&mut self) -> usize {
+    pub(crate) fn pick(&mut self) -> usize {
         self.rng.below(self.members.len() as u64) as usize
     }
 
-    pub fn leader(&self) -> Option<usize> {
+    pub(crate) fn leader(&self) -> Option<usize> {
         self.members.iter().position(|it| it.raft.is_leader())
     }
 
-    pub fn position(&self, id: MemberId) -> Option<usize> {
+    pub(crate) fn position(&self, id: MemberId) -> Option<usize> {
         self.members.iter().position(|it| it.raft.id == id)
     }
 }

@@ -2,19 +2,19 @@
 
 use std::ops::Range;
 
-pub const WORD: usize = u64::BITS as usize;
+pub(crate) const WORD: usize = u64::BITS as usize;
 
-pub struct Bitmap(Box<[u64]>);
+pub(crate) struct Bitmap(Box<[u64]>);
 
 impl Bitmap {
     /// Precondition: `units` is a multiple of [`WORD`].
-    pub fn new(units: usize) -> Self {
+    pub(crate) fn new(units: usize) -> Self {
         Self(vec![0; units / WORD].into())
     }
 
     /// Marks free units as used, or used ones as free.
     #[inline]
-    pub fn flip(&mut self, units: Range<usize>) {
+    pub(crate) fn flip(&mut self, units: Range<usize>) {
         let mut at = units.start;
         while at < units.end {
             let count = (WORD - at % WORD).min(units.end - at);
@@ -25,7 +25,7 @@ impl Bitmap {
 
     /// The start of the first `count` consecutive free units at or after `from`.
     #[inline]
-    pub fn find(&self, mut from: usize, count: usize) -> Option<usize> {
+    pub(crate) fn find(&self, mut from: usize, count: usize) -> Option<usize> {
         while from + count <= self.0.len() * WORD {
             match self.last_used(from..from + count) {
                 Some(used) => from = self.first_free(used)?,
@@ -36,7 +36,7 @@ impl Bitmap {
     }
 
     /// Where the free units that begin at `units.start` end, at most at `units.end`.
-    pub fn end_of_hole(&self, units: Range<usize>) -> usize {
+    pub(crate) fn end_of_hole(&self, units: Range<usize>) -> usize {
         let mut at = units.start;
         while let Some(word) = self.0.get(at / WORD).filter(|_| at < units.end) {
             let word = word >> (at % WORD);

@@ -21,11 +21,11 @@ pub(crate) struct Footprint {
 }
 
 impl Footprint {
-    pub fn new(own: usize) -> Self {
+    pub(crate) fn new(own: usize) -> Self {
         Self { bytes: AtomicUsize::new(0), own, available: AtomicUsize::new(0) }
     }
 
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes.load(Relaxed)
     }
 
@@ -34,17 +34,17 @@ impl Footprint {
     }
 
     #[inline]
-    pub fn bytes_max(&self) -> usize {
+    pub(crate) fn bytes_max(&self) -> usize {
         self.own.max(self.available.load(Relaxed))
     }
 
-    pub fn set_available(&self, bytes: usize) {
+    pub(crate) fn set_available(&self, bytes: usize) {
         self.available.store(bytes, Relaxed);
     }
 
     /// The rest of the available memory, or `None` if the state borrows none.
     #[inline]
-    pub fn left(&self) -> Option<usize> {
+    pub(crate) fn left(&self) -> Option<usize> {
         let bytes = self.bytes();
         (bytes > self.own).then(|| self.available.load(Relaxed).saturating_sub(bytes))
     }

@@ -14,7 +14,7 @@ use crate::sys::allocator::CLASS_BYTES_MAX;
 const UNIT: usize = 8;
 
 /// A larger block gets pages of its own from the global allocator, and so leaves no hole.
-pub const BLOCK_BYTES_MAX: usize = 512 << 10;
+pub(crate) const BLOCK_BYTES_MAX: usize = 512 << 10;
 const _: () = assert!(BLOCK_BYTES_MAX >= CLASS_BYTES_MAX);
 
 /// A segment has pages of its own too.
@@ -89,12 +89,12 @@ impl Drop for Segment {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Position {
+pub(crate) struct Position {
     segment: usize,
     unit: usize,
 }
 
-pub struct Segments {
+pub(crate) struct Segments {
     /// In the order of their creation.
     all: Vec<Segment>,
     /// The address and index of each segment, sorted.
@@ -108,7 +108,7 @@ pub struct Segments {
 }
 
 impl Segments {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             all: Vec::new(),
             by_address: Vec::new(),
@@ -120,7 +120,7 @@ impl Segments {
     }
 
     /// The bytes that no block uses, apart from one small segment's worth.
-    pub fn holes(&self) -> usize {
+    pub(crate) fn holes(&self) -> usize {
         self.holes_with(0)
     }
 
@@ -130,7 +130,7 @@ impl Segments {
 
     /// Returns `None` if that needs a new segment, and the holes would then exceed `holes_max`.
     /// Precondition: `bytes` is between 1 and [`BLOCK_BYTES_MAX`].
-    pub fn allocate(
+    pub(crate) fn allocate(
         &mut self,
         bytes: usize,
         holes_max: usize,
@@ -149,7 +149,7 @@ impl Segments {
 
     /// Returns `None` if the search reaches its end, or the block is too large for a segment.
     #[inline]
-    pub fn place(&mut self, bytes: usize) -> Option<NonNull<u8>> {
+    pub(crate) fn place(&mut self, bytes: usize) -> Option<NonNull<u8>> {
         let units = (bytes <= BLOCK_BYTES_MAX).then(|| bytes.div_ceil(UNIT))?;
         let class = &mut self.classes[class_of(units)];
         if class.next.unit + units > class.end {
@@ -166,7 +166,7 @@ impl Segments {
 
     /// Returns `None` for a block outside the segments.
     #[inline]
-    pub fn position_of(&mut self, address: usize, bytes: usize) -> Option<Position> {
+    pub(crate) fn position_of(&mut self, address: usize, bytes: usize) -> Option<Position> {
         let class =
             (1..=BLOCK_BYTES_MAX).contains(&bytes).then(|| class_of(bytes.div_ceil(UNIT)))?;
         self.position_in(self.classes[class].recent, address).or_else(|| {
@@ -185,7 +185,7 @@ impl Segments {
 
     /// Frees the end of a block, or all of it if `new_bytes` is 0.
     #[inline]
-    pub fn shrink(&mut self, block: Position, bytes: usize, new_bytes: usize) {
+    pub(crate) fn shrink(&mut self, block: Position, bytes: usize, new_bytes: usize) {
         let segment = &mut self.all[block.segment];
         let (units, new_units) = (bytes.div_ceil(UNIT), new_bytes.div_ceil(UNIT));
         segment.used.flip(block.unit + new_units..block.unit + units);
@@ -199,7 +199,7 @@ impl Segments {
     }
 
     /// If enough has been freed, releases the empty segments and lets the search start over.
-    pub fn tidy(&mut self) {
+    pub(crate) fn tidy(&mut self) {
         if self.freed_bytes > self.total_bytes / FREED_SHARE {
             for class in &mut self.classes {
                 class.end_run(&mut self.all);

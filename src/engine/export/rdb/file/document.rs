@@ -7,13 +7,16 @@ use crate::engine::base::rdb::module::{END, tag};
 use crate::engine::types::json::part::Splitter;
 
 pub(super) struct OpenDocument {
-    pub encoded: LongString,
-    pub splitter: Splitter,
+    pub(crate) encoded: LongString,
+    pub(crate) splitter: Splitter,
 }
 
 impl OpenDocument {
     /// Returns the body of a payload, and whether it is the last.
-    pub fn read_part<F: Feed>(&mut self, input: &mut Input<F>) -> Result<(Vec<u8>, bool), F> {
+    pub(crate) fn read_part<F: Feed>(
+        &mut self,
+        input: &mut Input<F>,
+    ) -> Result<(Vec<u8>, bool), F> {
         let Self { encoded, splitter } = self;
         let convert = |error| match error {
             RdbError::TooLarge => FileError::TooLarge(String::new()),

@@ -17,7 +17,7 @@ pub(super) struct OpenFilter {
 
 impl OpenFilter {
     /// Reads what follows the module id.
-    pub fn begin<F: Feed>(input: &mut Input<F>) -> Result<Self, F> {
+    pub(crate) fn begin<F: Feed>(input: &mut Input<F>) -> Result<Self, F> {
         let mut next = || unsigned_field(input);
         let (_items, layers_left, scaling) = (next()?, next()?, Some([next()?, next()?]));
         let (layer, bits) = Default::default();
@@ -25,7 +25,10 @@ impl OpenFilter {
     }
 
     /// Returns the body of a payload, and whether it is the last.
-    pub fn read_part<F: Feed>(&mut self, input: &mut Input<F>) -> Result<(Vec<u8>, bool), F> {
+    pub(crate) fn read_part<F: Feed>(
+        &mut self,
+        input: &mut Input<F>,
+    ) -> Result<(Vec<u8>, bool), F> {
         if self.bits.is_finished() {
             self.layer = read_layer_head(input)?;
             tag(input, STRING)?;

@@ -28,7 +28,7 @@ pub(super) struct LongString {
 }
 
 impl LongString {
-    pub fn begin<F: Feed>(input: &mut Input<F>) -> Result<Self, F> {
+    pub(crate) fn begin<F: Feed>(input: &mut Input<F>) -> Result<Self, F> {
         let integer = |number: i32| {
             let decoded = number.to_string().into_bytes();
             Self { left: decoded.len() as u64, decoded, ..Self::default() }
@@ -48,7 +48,7 @@ impl LongString {
 
     /// Starts a string of the value that `input` is capturing. One of up to `whole_bytes` is
     /// captured too, and `None` is returned. A longer one ends the capture.
-    pub fn begin_above<F: Feed>(
+    pub(crate) fn begin_above<F: Feed>(
         input: &mut Input<F>,
         whole_bytes: usize,
     ) -> Result<Option<Self>, F> {
@@ -62,7 +62,10 @@ impl LongString {
     }
 
     /// Returns the body of a payload for a string value, and whether it is the last.
-    pub fn read_part<F: Feed>(&mut self, input: &mut Input<F>) -> Result<(Vec<u8>, bool), F> {
+    pub(crate) fn read_part<F: Feed>(
+        &mut self,
+        input: &mut Input<F>,
+    ) -> Result<(Vec<u8>, bool), F> {
         let offset = self.offset;
         if offset + self.left > rdb::STRING_BYTES_MAX as u64 {
             return Err(FileError::TooLarge(String::new()));
@@ -78,16 +81,16 @@ impl LongString {
         Ok((out.bytes, self.is_finished()))
     }
 
-    pub fn offset(&self) -> u64 {
+    pub(crate) fn offset(&self) -> u64 {
         self.offset
     }
 
-    pub fn is_finished(&self) -> bool {
+    pub(crate) fn is_finished(&self) -> bool {
         self.left == 0
     }
 
     /// About [`PART_BYTES`], or the rest.
-    pub fn next_piece<F: Feed>(&mut self, input: &mut Input<F>) -> Result<&[u8], F> {
+    pub(crate) fn next_piece<F: Feed>(&mut self, input: &mut Input<F>) -> Result<&[u8], F> {
         let start = self.returned.min(WINDOW_BYTES);
         self.decoded.drain(..self.returned - start);
         while self.unread > 0 && self.decoded.len() < start + PART_BYTES {

@@ -41,11 +41,11 @@ use stream::OpenStream;
 use templates::{Cursor, TEMPLATES_BYTES_MAX, Templates};
 
 /// The uncompressed size at which a value is split. Loading a part blocks everything else.
-pub const PART_BYTES: usize = 256 << 10;
+pub(crate) const PART_BYTES: usize = 256 << 10;
 
 /// The size limit for a string or other unsplittable value, including framing. By default, Redis
 /// does not allow longer strings.
-pub const WHOLE_BYTES_MAX: usize = 520 << 20;
+pub(crate) const WHOLE_BYTES_MAX: usize = 520 << 20;
 
 /// Strings are read in pieces of this size, so that a corrupt length cannot cause a huge
 /// allocation.
@@ -143,31 +143,31 @@ pub struct Part {
     /// When the key expires, as Unix time.
     pub deadline_ms: Option<Millis>,
     /// The deadline ends a TTL or a lease, which keeps its length when the cluster clock steps.
-    pub is_relative: bool,
-    pub idle_seconds: Option<u64>,
+    pub(crate) is_relative: bool,
+    pub(crate) idle_seconds: Option<u64>,
     /// The LFU counter.
-    pub use_counter: Option<u8>,
+    pub(crate) use_counter: Option<u8>,
 }
 
 pub(crate) mod opcode {
     /// Redis Enterprise: when the next key was last used in RAM.
-    pub const RAM_LRU: u8 = 107;
+    pub(crate) const RAM_LRU: u8 = 107;
     /// Redis Enterprise: a hash slot number.
-    pub const SLOT_NUMBER: u8 = 121;
-    pub const HASH_TEMPLATE: u8 = 242;
-    pub const SLOT_INFO: u8 = 244;
-    pub const FUNCTION: u8 = 245;
-    pub const MODULE_AUX: u8 = 247;
-    pub const IDLE: u8 = 248;
-    pub const FREQ: u8 = 249;
-    pub const AUX: u8 = 250;
-    pub const RESIZE_DB: u8 = 251;
-    pub const EXPIRE_TIME_MS: u8 = 252;
-    pub const EXPIRE_TIME: u8 = 253;
-    pub const SELECT_DB: u8 = 254;
-    pub const END: u8 = 255;
+    pub(crate) const SLOT_NUMBER: u8 = 121;
+    pub(crate) const HASH_TEMPLATE: u8 = 242;
+    pub(crate) const SLOT_INFO: u8 = 244;
+    pub(crate) const FUNCTION: u8 = 245;
+    pub(crate) const MODULE_AUX: u8 = 247;
+    pub(crate) const IDLE: u8 = 248;
+    pub(crate) const FREQ: u8 = 249;
+    pub(crate) const AUX: u8 = 250;
+    pub(crate) const RESIZE_DB: u8 = 251;
+    pub(crate) const EXPIRE_TIME_MS: u8 = 252;
+    pub(crate) const EXPIRE_TIME: u8 = 253;
+    pub(crate) const SELECT_DB: u8 = 254;
+    pub(crate) const END: u8 = 255;
     /// The lowest opcode. Smaller bytes are value types.
-    pub const FIRST: u8 = 100;
+    pub(crate) const FIRST: u8 = 100;
 }
 
 /// A value that is being read.
@@ -240,12 +240,13 @@ impl<F: Feed> FileReader<F> {
     }
 
     /// Returns the feed. After [`Item::End`], exactly the file's bytes have been consumed from it.
-    pub fn into_feed(self) -> F {
+    #[cfg(test)]
+    pub(crate) fn into_feed(self) -> F {
         self.input.feed
     }
 
     /// The feed, for callers that also need to write to it.
-    pub fn feed_mut(&mut self) -> &mut F {
+    pub(crate) fn feed_mut(&mut self) -> &mut F {
         &mut self.input.feed
     }
 

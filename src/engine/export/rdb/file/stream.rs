@@ -75,13 +75,13 @@ pub(super) struct OpenStream {
 }
 
 impl OpenStream {
-    pub fn new(kind: u8) -> Self {
+    pub(crate) fn new(kind: u8) -> Self {
         let frames = vec![Frame { head: vec![kind], rules: STREAM, left: None }];
         Self { kind, frames, held: None }
     }
 
     /// Returns the body of a payload, and whether it is the last.
-    pub fn read_part<F: Feed>(
+    pub(crate) fn read_part<F: Feed>(
         &mut self,
         input: &mut Input<F>,
         goes_on: bool,

@@ -16,9 +16,9 @@ pub(super) const TEMPLATES_BYTES_MAX: usize = 128 << 20;
 pub(super) struct Templates {
     fields: BTreeMap<u64, Vec<Vec<u8>>>,
     /// The memory that counts towards [`TEMPLATES_BYTES_MAX`].
-    pub bytes: usize,
+    pub(crate) bytes: usize,
     /// A lower limit, for a small node.
-    pub bytes_max: Option<usize>,
+    pub(crate) bytes_max: Option<usize>,
 }
 
 /// A template hash whose values are separate strings, so that it can be split.
@@ -28,14 +28,14 @@ pub(super) struct Cursor {
 }
 
 impl Cursor {
-    pub fn new(id: u64) -> Self {
+    pub(crate) fn new(id: u64) -> Self {
         Self { id, fields_read: 0 }
     }
 }
 
 impl Templates {
     /// Reads the definition of a template: its id, a count, and that many field names.
-    pub fn define<F: Feed>(&mut self, input: &mut Input<F>) -> Result<(), F> {
+    pub(crate) fn define<F: Feed>(&mut self, input: &mut Input<F>) -> Result<(), F> {
         let (id, mut fields) = (input.length()?, Vec::new());
         // For the map entry and the list's spare capacity.
         self.bytes += 2 * TEMPLATE_FIELD_BYTES;
@@ -54,7 +54,7 @@ impl Templates {
     }
 
     /// Reads a hash whose values are in a listpack, and returns it as a plain hash.
-    pub fn read_listpack<F: Feed>(&self, input: &mut Input<F>) -> Result<Vec<u8>, F> {
+    pub(crate) fn read_listpack<F: Feed>(&self, input: &mut Input<F>) -> Result<Vec<u8>, F> {
         let body = self.expand(&input.text()?).map_err(|_| FileError::Damaged)?;
         within_limit::<F>(body)
     }
@@ -74,7 +74,7 @@ impl Templates {
 
     /// Reads the next values at a cursor. Returns them as a plain hash, and whether they are the
     /// last.
-    pub fn read_part<F: Feed>(
+    pub(crate) fn read_part<F: Feed>(
         &self,
         input: &mut Input<F>,
         cursor: &mut Cursor,

@@ -59,12 +59,16 @@ pub(super) struct Open {
 }
 
 impl Open {
-    pub fn begin(kind: u8, form: Form) -> Self {
+    pub(crate) fn begin(kind: u8, form: Form) -> Self {
         Self { form, head: vec![kind], left: 0 }
     }
 
     /// Reads the next part into the input's buffer. Returns whether it is the value's last part.
-    pub fn read_part<F: Feed>(&mut self, input: &mut Input<F>, goes_on: bool) -> Result<bool, F> {
+    pub(crate) fn read_part<F: Feed>(
+        &mut self,
+        input: &mut Input<F>,
+        goes_on: bool,
+    ) -> Result<bool, F> {
         match self.form {
             Form::Plain(atoms) => atoms.iter().try_for_each(|atom| input.atom(*atom))?,
             Form::Module => input.module_fields()?,

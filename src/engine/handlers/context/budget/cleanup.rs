@@ -21,7 +21,7 @@ const BYTES_PER_ARGUMENT: usize = 256;
 /// All sizes are estimates of real memory, and the same on all nodes.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::engine) struct CleanupBudget {
-    pub bytes: usize,
+    pub(crate) bytes: usize,
     /// What Lua may take together with its holes, before any changes.
     lendable: usize,
     start_bytes: usize,
@@ -32,7 +32,7 @@ pub(in crate::engine) struct CleanupBudget {
 impl CleanupBudget {
     /// The budget for retrying the script that has just been stopped, unless it was adding data or
     /// is part of a transaction. Precondition: its checkpoint is still open.
-    pub fn after_failure(context: &Context<'_>) -> Option<Self> {
+    pub(crate) fn after_failure(context: &Context<'_>) -> Option<Self> {
         let (keyspace, checkpoints) = (&*context.keyspace, &context.entry.checkpoints);
         let (pools, start_bytes) = (keyspace.pools()?, checkpoints.budget()?.start_bytes);
         // A worker records its result before it reads the list of old jobs.
@@ -57,7 +57,7 @@ impl CleanupBudget {
     }
 
     /// Limits the changes of the next command. Returns the limit for its arguments and its reply.
-    pub fn begin_command(
+    pub(crate) fn begin_command(
         &mut self,
         context: &mut Context<'_>,
         arguments: usize,
@@ -72,19 +72,24 @@ impl CleanupBudget {
     }
 
     /// The size to which Lua may grow beside a command's reply.
-    pub fn lua_bytes_max(&self, keyspace: &Keyspace, reply_bytes: usize) -> usize {
+    pub(crate) fn lua_bytes_max(&self, keyspace: &Keyspace, reply_bytes: usize) -> usize {
         self.left(keyspace, 0).unwrap_or(0).saturating_sub(reply_bytes) / 5 * 4
     }
 
     /// What Lua's objects and holes may take together, beside a command's reply.
-    pub fn footprint_max(&self, keyspace: &Keyspace, reply_bytes: usize) -> usize {
+    pub(crate) fn footprint_max(&self, keyspace: &Keyspace, reply_bytes: usize) -> usize {
         let spent = self.bytes - self.left(keyspace, 0).unwrap_or(0) + reply_bytes;
         // The objects must always fit, with the few holes that no script can avoid.
         self.lendable.saturating_sub(spent).max(self.lua_bytes_max(keyspace, reply_bytes) / 16 * 17)
     }
 
     /// Whether the script has shrunk the data, and left its node ample room to build the result.
-    pub fn may_commit(&self, keyspace: &Keyspace, lua_bytes: usize, result_bytes: usize) -> bool {
+    pub(crate) fn may_commit(
+        &self,
+        keyspace: &Keyspace,
+        lua_bytes: usize,
+        result_bytes: usize,
+    ) -> bool {
         let reserve = keyspace.pools().map_or(0, |it| it.margin() as usize).min(self.bytes) / 2;
         keyspace.memory() < self.start_bytes
             && (result_bytes <= SHORT_REPLY_BYTES

@@ -45,7 +45,7 @@ use crate::engine::types::value::ValueRef;
 
 /// Bytes that the running command may allocate.
 #[derive(Clone, Copy, Debug)]
-pub struct Room(usize, AllocationHook);
+pub(crate) struct Room(usize, AllocationHook);
 
 /// Called before a request allocates up to this many bytes, so that the node can take back memory
 /// that it has lent. It may take its time, but cannot change a result.
@@ -55,14 +55,14 @@ pub(crate) type AllocationHook = fn(usize);
 pub(super) const HOOKED_BYTES_MIN: usize = 512 << 10;
 
 impl Room {
-    pub const UNLIMITED: Self = Self(usize::MAX, |_| {});
+    pub(crate) const UNLIMITED: Self = Self(usize::MAX, |_| {});
 
-    pub fn bytes(self) -> usize {
+    pub(crate) fn bytes(self) -> usize {
         self.0
     }
 
     #[inline]
-    pub fn check(self, bytes: usize) -> Result<(), CommandError> {
+    pub(crate) fn check(self, bytes: usize) -> Result<(), CommandError> {
         if bytes > self.0 {
             return Err(CommandError::OverBudget);
         }
@@ -75,12 +75,12 @@ impl Room {
     /// Checks the accounted size of a collection under construction. Its tables grow by doubling,
     /// so it can briefly need twice that size.
     #[inline]
-    pub fn check_growing(self, bytes: usize) -> Result<(), CommandError> {
+    pub(crate) fn check_growing(self, bytes: usize) -> Result<(), CommandError> {
         self.check(bytes.saturating_mul(2))
     }
 
     /// Collects a data-dependent number of items, and fails if they do not fit.
-    pub fn collect<T>(self, items: impl Iterator<Item = T>) -> Result<Vec<T>, CommandError> {
+    pub(crate) fn collect<T>(self, items: impl Iterator<Item = T>) -> Result<Vec<T>, CommandError> {
         let count_max = self.0 / 2 / size_of::<T>();
         self.check_growing(items.size_hint().0.min(count_max) * size_of::<T>())?;
         let items: Vec<T> = items.take(count_max + 1).collect();
@@ -89,7 +89,7 @@ impl Room {
 
     /// Reserves bytes for the rest of the command.
     #[inline]
-    pub fn take(&mut self, bytes: usize) -> Result<(), CommandError> {
+    pub(crate) fn take(&mut self, bytes: usize) -> Result<(), CommandError> {
         self.check(bytes)?;
         self.0 -= bytes;
         Ok(())
@@ -110,12 +110,12 @@ pub(in crate::engine) struct Budget {
     /// A [`cleanup::CleanupBudget`] sets `held_bytes_max` before each command.
     pub(super) is_of_cleanup: bool,
     /// The cache has made room for this transaction.
-    pub is_reserved: bool,
+    pub(crate) is_reserved: bool,
 }
 
 impl Budget {
     #[inline]
-    pub fn new(keyspace: &Keyspace) -> Self {
+    pub(crate) fn new(keyspace: &Keyspace) -> Self {
         let (ceiling, start) = (keyspace.ceiling(), keyspace.memory());
         let held_bytes_max = start.saturating_add(request_share(keyspace));
         if keyspace.can_make_room() {
@@ -148,21 +148,21 @@ impl Budget {
     }
 
     /// The budget of a request that keeps no undo log, and so can use all of the headroom.
-    pub fn without_undo(self, keyspace: &Keyspace) -> Self {
+    pub(crate) fn without_undo(self, keyspace: &Keyspace) -> Self {
         let whole = self.start_bytes.saturating_add(headroom(keyspace));
         Self { held_bytes_max: self.held_bytes_max.max(whole), ..self }
     }
 
     /// As in Redis, the first write decides whether a request may go on in a full store.
     #[inline]
-    pub fn on_write(&mut self, spec: &CommandSpec) {
+    pub(crate) fn on_write(&mut self, spec: &CommandSpec) {
         let bytes = std::mem::take(&mut self.drain_bytes);
         self.data_bytes_max += if spec.flags.contains(Flags::DENYOOM) { 0 } else { bytes };
     }
 
     /// Whether the request stays within its budget after adding `bytes` of data.
     #[inline]
-    pub fn allows(self, keyspace: &Keyspace, bytes: usize) -> bool {
+    pub(crate) fn allows(self, keyspace: &Keyspace, bytes: usize) -> bool {
         let data_bytes = keyspace.memory().saturating_add(bytes);
         let held_bytes = data_bytes.saturating_add(keyspace.undo_bytes());
         data_bytes <= self.data_bytes_max

@@ -24,12 +24,12 @@ const PRODUCT_BYTES_MAX: usize = 128 << 20;
 #[derive(Clone, Copy)]
 pub(crate) struct MemoryHooks {
     /// Receives the growth of the data and the undo log since the last call.
-    pub on_growth: fn(&mut Keyspace, usize),
+    pub(crate) on_growth: fn(&mut Keyspace, usize),
     /// Whether this many bytes would not fit, and `reclaim` could help. It is cheap.
-    pub should_reclaim: fn(&Keyspace, usize) -> bool,
+    pub(crate) should_reclaim: fn(&Keyspace, usize) -> bool,
     /// Frees unused memory until this many bytes fit. The amount may be a guess.
-    pub reclaim: fn(&mut Keyspace, usize),
-    pub before_allocation: AllocationHook,
+    pub(crate) reclaim: fn(&mut Keyspace, usize),
+    pub(crate) before_allocation: AllocationHook,
 }
 
 impl Default for MemoryHooks {
@@ -45,7 +45,7 @@ impl Default for MemoryHooks {
 
 #[derive(Default)]
 pub(in crate::engine) struct NodeMemory {
-    pub hooks: MemoryHooks,
+    pub(crate) hooks: MemoryHooks,
     held_bytes: usize,
     /// Deletions do not offset this: their memory may not be usable for the new data.
     added_bytes: usize,
@@ -55,19 +55,19 @@ pub(in crate::engine) struct NodeMemory {
 
 impl NodeMemory {
     /// Ignores the change in size that a snapshot has caused.
-    pub fn reset(&mut self, keyspace: &Keyspace) {
+    pub(crate) fn reset(&mut self, keyspace: &Keyspace) {
         (self.held_bytes, self.added_bytes) = (keyspace.memory(), 0);
     }
 
     /// Call when the node's memory may have changed.
     #[inline]
-    pub fn recheck(&mut self) {
+    pub(crate) fn recheck(&mut self) {
         self.recheck_below = usize::MAX;
     }
 
     /// Call between commands. Returns the size of the data.
     #[inline(always)]
-    pub fn measure(&mut self, keyspace: &mut Keyspace, undo_bytes: usize) -> usize {
+    pub(crate) fn measure(&mut self, keyspace: &mut Keyspace, undo_bytes: usize) -> usize {
         keyspace.settle();
         let data_bytes = keyspace.memory();
         let bytes = data_bytes + undo_bytes;

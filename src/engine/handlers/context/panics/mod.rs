@@ -24,20 +24,20 @@ const SHOWN_BYTES_MAX: usize = 200;
 
 /// The panics that this node has caught.
 #[derive(Debug, Default)]
-pub struct Panics {
+pub(crate) struct Panics {
     /// In any command, since this node started.
-    pub on_this_node: u64,
+    pub(crate) on_this_node: u64,
     unlogged: Vec<String>,
 }
 
 impl Panics {
     #[inline]
-    pub fn has_unlogged(&self) -> bool {
+    pub(crate) fn has_unlogged(&self) -> bool {
         !self.unlogged.is_empty()
     }
 
     /// One line for each panic since the last call.
-    pub fn take_unlogged(&mut self) -> Vec<String> {
+    pub(crate) fn take_unlogged(&mut self) -> Vec<String> {
         std::mem::take(&mut self.unlogged)
     }
 }

@@ -15,10 +15,10 @@ use crate::engine::handlers::Context;
 #[derive(Default)]
 pub(crate) struct ScriptClock {
     /// Supplies the fraction of a millisecond for reads. The node sets it, as the engine is pure.
-    pub wall_clock: Option<fn() -> u64>,
+    pub(crate) wall_clock: Option<fn() -> u64>,
     /// While a batch is applied: the microseconds after its entry's millisecond.
-    pub entry_micros: Option<u16>,
-    pub last_read: u64,
+    pub(crate) entry_micros: Option<u16>,
+    pub(crate) last_read: u64,
 }
 
 impl Context<'_> {

@@ -21,7 +21,7 @@ impl Keyspace {
     /// Evicts a key that the leader chose as of log entry `index`, if memory is still needed, the
     /// policy still allows it, and the key has not been modified since. Returns whether it was
     /// evicted.
-    pub fn evict(&mut self, database: u8, key: &[u8], index: u64) -> bool {
+    pub(crate) fn evict(&mut self, database: u8, key: &[u8], index: u64) -> bool {
         let Some(policy) = self.eviction_policy().filter(|_| self.needs_victims(database)) else {
             return false;
         };

@@ -49,30 +49,30 @@ pub(in crate::engine) enum Scope {
 impl Scope {
     /// For a change that keeps the value's type. A string shares its record with its key.
     #[inline(always)]
-    pub fn of(value: ValueRef<'_>) -> Self {
+    pub(crate) fn of(value: ValueRef<'_>) -> Self {
         if matches!(value, ValueRef::String(_)) { Self::Entry } else { Self::Elements }
     }
 }
 
 impl Account {
-    pub fn open_position(&self) -> Option<(u8, Position)> {
+    pub(crate) fn open_position(&self) -> Option<(u8, Position)> {
         self.open
     }
 
     /// The footprint of all entries except the open one.
     #[inline]
-    pub fn counted(&self) -> usize {
+    pub(crate) fn counted(&self) -> usize {
         self.size
     }
 
-    pub fn add(&mut self, size: usize) {
+    pub(crate) fn add(&mut self, size: usize) {
         self.size += size;
     }
 
     /// Subtracts the size of removed entries. Precondition: the account was settled before their
     /// removal.
     #[inline]
-    pub fn forget(&mut self, size: usize) {
+    pub(crate) fn forget(&mut self, size: usize) {
         self.size -= size;
     }
 }
@@ -86,7 +86,7 @@ pub(super) struct TtlBounds {
 
 impl Keyspace {
     /// Applies new settings.
-    pub fn follow_settings(&mut self, settings: &Settings) {
+    pub(crate) fn follow_settings(&mut self, settings: &Settings) {
         self.set_event_classes(settings.event_classes());
         self.configure_encodings(settings);
         self.databases.grow_to(settings.databases());
@@ -124,7 +124,7 @@ impl Keyspace {
 
     /// Recomputes [`Keyspace::memory`] from scratch to verify it, and checks each database's share.
     #[cfg(test)]
-    pub fn recount_memory(&self) -> usize {
+    pub(crate) fn recount_memory(&self) -> usize {
         let recount = |database: u8| {
             let table = &self.databases[database].table;
             let compressed = || table.iter().filter_map(|it| it.value.compressed());
@@ -151,13 +151,13 @@ impl Keyspace {
     }
 
     /// Sets whether client writes are rejected.
-    pub fn set_read_only(&mut self, read_only: bool) {
+    pub(crate) fn set_read_only(&mut self, read_only: bool) {
         self.account.read_only = read_only;
     }
 
     /// Whether client writes are rejected.
     #[inline]
-    pub fn is_read_only(&self) -> bool {
+    pub(crate) fn is_read_only(&self) -> bool {
         self.account.read_only
     }
 

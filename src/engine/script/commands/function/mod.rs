@@ -221,7 +221,7 @@ const fn docs(complexity: &'static str, summary: &'static str) -> Docs {
 }
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("fcall", -3, RUN_LOGGED, Keys::NONE, fcall,
         docs(DEPENDS, "Calls a function."))
         .takes("function:string numkeys:integer key:key#0?* arg:string?*")

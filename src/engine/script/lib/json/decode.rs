@@ -68,7 +68,7 @@ struct Decoder<'a> {
     meter: Meter<'a>,
 }
 
-pub fn decode(call: &Call<'_>, settings: &Settings, text: &[u8]) -> Result {
+pub(crate) fn decode(call: &Call<'_>, settings: &Settings, text: &[u8]) -> Result {
     if let [0, _, ..] | [_, 0, ..] = text {
         return Err(fail("JSON parser does not support UTF-16 or UTF-32"));
     }

@@ -42,7 +42,7 @@ struct Encoder<'a> {
     meter: Meter<'a>,
 }
 
-pub fn encode<'a>(call: &Call<'a>, settings: &Settings, value: Value<'a>) -> Result {
+pub(crate) fn encode<'a>(call: &Call<'a>, settings: &Settings, value: Value<'a>) -> Result {
     let (out, mut levels) = (Vec::with_capacity(1024), Vec::new());
     let mut encoder = Encoder { call, settings, out, held: 0, meter: Meter::new(call) };
     encoder.value(value, &mut levels)?;

@@ -11,7 +11,7 @@ use mlua::Lua;
 use super::call::{Call, Result, Table, Value, bad_argument, set};
 
 /// The registry key of [`array_metatable`].
-pub const ARRAY_METATABLE: &str = "cjson.array_mt";
+pub(crate) const ARRAY_METATABLE: &str = "cjson.array_mt";
 
 /// `cjson.new` ignores its arguments, but mlua's references to them are part of level 8's memory.
 type Arguments = (mlua::Value, mlua::Value, mlua::Value, mlua::Value);
@@ -23,7 +23,7 @@ const WRITTEN_AS_NULL: u8 = 2;
 
 /// The settings of one instance. They are shared by its functions, which must be `Send`.
 #[derive(Debug)]
-pub struct Settings {
+pub(crate) struct Settings {
     encode_sparse_convert: AtomicBool,
     encode_sparse_ratio: AtomicI32,
     encode_sparse_safe: AtomicI32,
@@ -53,7 +53,7 @@ impl Settings {
     }
 
     /// Restores the default settings.
-    pub fn reset(&self) {
+    pub(crate) fn reset(&self) {
         let new = Self::new();
         self.encode_sparse_convert.store(new.encode_sparse_convert.into_inner(), Relaxed);
         self.encode_sparse_ratio.store(new.encode_sparse_ratio.into_inner(), Relaxed);
@@ -215,7 +215,7 @@ fn open_settings(lua: &Lua, settings: &Arc<Settings>, library: &mlua::Table) -> 
 }
 
 /// Sets the global `cjson`. Returns its settings.
-pub fn open(lua: &Lua) -> mlua::Result<Arc<Settings>> {
+pub(crate) fn open(lua: &Lua) -> mlua::Result<Arc<Settings>> {
     let settings = Arc::new(Settings::new());
     lua.globals().raw_set("cjson", instance(lua, &settings)?)?;
     Ok(settings)

@@ -3,6 +3,7 @@
 use super::*;
 use crate::base::limits::PUBLISHED_BYTES_MAX;
 use crate::engine::Engine;
+use crate::engine::base::event::UnknownClass;
 use crate::engine::base::reply::Protocol;
 use crate::engine::state::pubsub::{Change, Subscriber, Topic};
 use crate::engine::testing::{self, advance, engine, run_line, run_words_in};

@@ -20,7 +20,7 @@ pub(crate) type Position = (u8, Vec<u8>);
 #[derive(Archive, Serialize, Deserialize, Default)]
 pub(crate) struct Page {
     start: Position,
-    pub next: Option<Position>,
+    pub(crate) next: Option<Position>,
     counts: Vec<(Position, u32)>,
 }
 
@@ -28,11 +28,11 @@ pub(crate) struct Page {
 pub(super) struct Copies {
     /// These directories have no copies of their own.
     by_shard: BTreeMap<Owner, Directory>,
-    pub bytes: usize,
+    pub(crate) bytes: usize,
 }
 
 impl Copies {
-    pub fn digest(&self) -> u128 {
+    pub(crate) fn digest(&self) -> u128 {
         self.by_shard.values().map(Directory::digest).fold(0, u128::wrapping_add)
     }
 }

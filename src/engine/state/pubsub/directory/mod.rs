@@ -25,25 +25,25 @@ const ROW_BYTES: usize = 160;
 
 /// The net role whose clients have subscribed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Owner {
-    pub member: MemberId,
-    pub net: Stream,
+pub(crate) struct Owner {
+    pub(crate) member: MemberId,
+    pub(crate) net: Stream,
 }
 
 /// The subscribers that one net role has for one name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Row<'a> {
-    pub topic: Topic,
-    pub name: &'a [u8],
-    pub owner: Owner,
-    pub count: u32,
+pub(crate) struct Row<'a> {
+    pub(crate) topic: Topic,
+    pub(crate) name: &'a [u8],
+    pub(crate) owner: Owner,
+    pub(crate) count: u32,
 }
 
 type Counts = SmallVec<[(Owner, u32); 1]>;
 
 /// Invariant: no count is 0, and every name has a count.
 #[derive(Debug, Default)]
-pub struct Directory {
+pub(crate) struct Directory {
     /// Indexed by [`Topic`].
     names: [BTreeMap<Box<[u8]>, Counts>; 3],
     totals: Totals,
@@ -59,14 +59,14 @@ struct Totals {
 }
 
 /// The size limit of the directory in a cluster with this memory ceiling.
-pub fn bytes_max(ceiling: Option<u64>) -> usize {
+pub(crate) fn bytes_max(ceiling: Option<u64>) -> usize {
     let share = ceiling.map_or(DIRECTORY_BYTES_DEFAULT, |it| (it / DIRECTORY_SHARE) as usize);
     share.min(DIRECTORY_BYTES_MAX)
 }
 
 impl Directory {
     /// Adds subscribers. Returns false if they need a new row that would exceed `bytes_max`.
-    pub fn add(&mut self, added: Row<'_>, bytes_max: usize) -> bool {
+    pub(crate) fn add(&mut self, added: Row<'_>, bytes_max: usize) -> bool {
         let count = self.count_of(added);
         let fits = count > 0 || self.footprint() + ROW_BYTES + added.name.len() <= bytes_max;
         if fits {
@@ -76,13 +76,13 @@ impl Directory {
     }
 
     /// Removes subscribers, as far as they were counted.
-    pub fn remove(&mut self, removed: Row<'_>) {
+    pub(crate) fn remove(&mut self, removed: Row<'_>) {
         let count = self.count_of(removed);
         self.change(Row { count, ..removed }, count.saturating_sub(removed.count));
     }
 
     /// Removes the rows of all other owners.
-    pub fn retain(&mut self, keeps: impl Fn(Owner) -> bool) {
+    pub(crate) fn retain(&mut self, keeps: impl Fn(Owner) -> bool) {
         let Self { names, totals, .. } = self;
         if totals.rows.keys().all(|owner| keeps(*owner)) {
             return;
@@ -98,7 +98,7 @@ impl Directory {
         }
     }
 
-    pub fn has_member(&self, member: MemberId) -> bool {
+    pub(crate) fn has_member(&self, member: MemberId) -> bool {
         self.totals.rows.keys().any(|owner| owner.member == member)
     }
 
@@ -107,11 +107,11 @@ impl Directory {
     }
 
     /// 0 while the directory is empty.
-    pub fn digest(&self) -> u128 {
+    pub(crate) fn digest(&self) -> u128 {
         self.totals.digest.wrapping_add(self.copies.digest())
     }
 
-    pub fn rows(&self) -> impl Iterator<Item = Row<'_>> {
+    pub(crate) fn rows(&self) -> impl Iterator<Item = Row<'_>> {
         Topic::ALL.into_iter().zip(&self.names).flat_map(|(topic, names)| {
             names.iter().flat_map(move |(name, counts)| {
                 counts.iter().map(move |&(owner, count)| Row { topic, name, owner, count })
@@ -121,7 +121,7 @@ impl Directory {
 
     /// The number of receivers of a message. Pattern matching draws on `budget`, as in
     /// [`glob::match_within`], and no more patterns are counted once that is used up.
-    pub fn receivers(&self, topic: Topic, channel: &[u8], budget: &mut u64) -> usize {
+    pub(crate) fn receivers(&self, topic: Topic, channel: &[u8], budget: &mut u64) -> usize {
         let mut receivers = self.subscribers(topic, channel);
         if topic == Topic::Channel {
             for (pattern, counts) in &self.names[Topic::Pattern as usize] {
@@ -132,7 +132,7 @@ impl Directory {
     }
 
     /// Answers PUBSUB. The reply is incomplete if it uses up `budget`.
-    pub fn answer(&self, question: &Question, budget: &mut u64, reply: &mut Reply) {
+    pub(crate) fn answer(&self, question: &Question, budget: &mut u64, reply: &mut Reply) {
         Self::answer_for(&[self], question, budget, reply);
     }
 

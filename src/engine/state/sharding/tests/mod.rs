@@ -51,7 +51,7 @@ fn say(engine: &mut Engine, line: &str) -> String {
 
 /// Checks that each reply starts with the expected text.
 #[track_caller]
-pub fn expect(engine: &mut Engine, cases: &[(&str, &str)]) {
+pub(crate) fn expect(engine: &mut Engine, cases: &[(&str, &str)]) {
     for (line, expected) in cases {
         let reply = say(engine, line);
         assert!(reply.starts_with(expected), "{line}\n  got      {reply}\n  expected {expected}");
@@ -70,7 +70,7 @@ fn served(engine: &mut Engine) -> Vec<String> {
 }
 
 /// Starts the next entry, as the state machine does. If time passes, it is also a deletion step.
-pub fn tick(engine: &mut Engine, millis: u64) {
+pub(crate) fn tick(engine: &mut Engine, millis: u64) {
     advance(engine, millis);
     engine.expire_due(1000);
     engine.delete_garbage(millis > 0);
@@ -115,9 +115,9 @@ fn learn(engine: &mut Engine, from: &Engine) {
     apply(engine, &Request::Learn { view: state(from).view().clone(), to: None });
 }
 
-pub struct Shards {
-    pub a: Engine,
-    pub b: Engine,
+pub(crate) struct Shards {
+    pub(crate) a: Engine,
+    pub(crate) b: Engine,
 }
 
 impl Shards {
@@ -126,7 +126,7 @@ impl Shards {
     }
 
     /// `a` is an unsharded engine, which may have keys.
-    pub fn with(a: Engine) -> Self {
+    pub(crate) fn with(a: Engine) -> Self {
         Self::owning(a, "0-8191", "8192-16383")
     }
 

@@ -24,7 +24,7 @@ const NEARLY_ALL: &str = "0-16382";
 type Reload = fn(&mut Engine);
 
 pub(crate) struct Transfer {
-    pub shards: Shards,
+    pub(crate) shards: Shards,
     sender: Sender,
     /// The pieces in flight.
     pieces: VecDeque<Vec<u8>>,
@@ -56,14 +56,14 @@ impl Transfer {
     }
 
     /// A migration for [`Transfer::restart`].
-    pub fn of_nearly_all_slots() -> Self {
+    pub(crate) fn of_nearly_all_slots() -> Self {
         let mut shards = Shards::owning(engine(), NEARLY_ALL, "16383");
         shards.start(NEARLY_ALL);
         Self::started(shards, NEARLY_ALL)
     }
 
     /// Starts again from an unsharded source, which is much faster than setting up shards.
-    pub fn restart(&mut self, source: Engine, target: &Shard) {
+    pub(crate) fn restart(&mut self, source: Engine, target: &Shard) {
         self.shards = Shards { a: source, b: engine() };
         self.shards.b.restore_shard(target.clone(), Default::default());
         self.sender = Sender::new(&self.shards.a, &NEARLY_ALL.parse().unwrap(), usize::MAX);
@@ -71,7 +71,7 @@ impl Transfer {
     }
 
     /// Brings the target up to date, and returns the bytes that this took.
-    pub fn synchronize(&mut self) -> usize {
+    pub(crate) fn synchronize(&mut self) -> usize {
         self.copy();
         self.catch_up().unwrap();
         let bytes = self.pieces.iter().map(Vec::len).sum();

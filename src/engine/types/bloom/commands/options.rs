@@ -28,21 +28,21 @@ pub(super) struct Parameters {
 }
 
 impl Parameters {
-    pub const DEFAULT: Self =
+    pub(crate) const DEFAULT: Self =
         Self { capacity: 100, error_rate: 0.01, expansion: 2, is_nonscaling: false };
 
-    pub fn scaling(self) -> Scaling {
+    pub(crate) fn scaling(self) -> Scaling {
         let is_fixed = self.is_nonscaling || self.expansion == 0;
         Scaling { expansion: self.expansion as u32, is_fixed, is_rounded: false }
     }
 
-    pub fn first_layer(self) -> Fields {
+    pub(crate) fn first_layer(self) -> Fields {
         let share = if self.scaling().is_fixed { 1.0 } else { 0.5 };
         Fields::new(self.capacity as u64, self.error_rate * share, false)
     }
 
     /// Parses what follows the key of BF.RESERVE. Unknown options are ignored.
-    pub fn of_reserve(arguments: &[&[u8]]) -> Result<Self> {
+    pub(crate) fn of_reserve(arguments: &[&[u8]]) -> Result<Self> {
         let [error_rate, capacity, options @ ..] = arguments else { return Err(arity("reserve")) };
         if options.len() > 3 {
             return Err(arity("reserve"));
@@ -75,17 +75,17 @@ impl Parameters {
 #[derive(Clone, Copy)]
 pub(super) struct Insertion<'a> {
     /// `None` if the filter must exist.
-    pub parameters: Option<Parameters>,
-    pub items: &'a [&'a [u8]],
+    pub(crate) parameters: Option<Parameters>,
+    pub(crate) items: &'a [&'a [u8]],
 }
 
 impl<'a> Insertion<'a> {
-    pub fn of_items(items: &'a [&'a [u8]]) -> Self {
+    pub(crate) fn of_items(items: &'a [&'a [u8]]) -> Self {
         Self { parameters: Some(Parameters::DEFAULT), items }
     }
 
     /// Parses what follows the key of BF.INSERT. An option is recognized by its first letters.
-    pub fn parse(mut rest: &'a [&'a [u8]]) -> Result<Self> {
+    pub(crate) fn parse(mut rest: &'a [&'a [u8]]) -> Result<Self> {
         let (mut parameters, mut creates) = (Parameters::DEFAULT, true);
         loop {
             let option = rest.split_off_first().ok_or_else(|| arity("insert"))?;

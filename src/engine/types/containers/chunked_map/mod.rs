@@ -67,18 +67,18 @@ impl<K: Ord + Clone, V: Clone> Part<K, V> {
 
 impl<K, V> ChunkedMap<K, V> {
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         match &self.0 {
             Form::One(tree) => tree.len(),
             Form::Many { len, .. } => *len,
         }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    pub fn iter(&self) -> Iter<'_, K, V> {
+    pub(crate) fn iter(&self) -> Iter<'_, K, V> {
         let (front, parts) = match &self.0 {
             Form::One(tree) => (tree.iter(), vec_deque::Iter::default()),
             Form::Many { parts, .. } => (btree_map::Iter::default(), parts.iter()),
@@ -86,11 +86,11 @@ impl<K, V> ChunkedMap<K, V> {
         Iter { front, parts, back: btree_map::Iter::default(), left: self.len() }
     }
 
-    pub fn keys(&self) -> impl DoubleEndedIterator<Item = &K> + ExactSizeIterator {
+    pub(crate) fn keys(&self) -> impl DoubleEndedIterator<Item = &K> + ExactSizeIterator {
         self.iter().map(|(key, _)| key)
     }
 
-    pub fn part_count(&self) -> usize {
+    pub(crate) fn part_count(&self) -> usize {
         match &self.0 {
             Form::One(_) => 1,
             Form::Many { parts, .. } => parts.len(),
@@ -126,21 +126,21 @@ impl<K, V> ChunkedMap<K, V> {
 }
 
 impl<K: Ord + Clone, V: Clone> ChunkedMap<K, V> {
-    pub fn get_key_value<Q: Ord + ?Sized>(&self, key: &Q) -> Option<(&K, &V)>
+    pub(crate) fn get_key_value<Q: Ord + ?Sized>(&self, key: &Q) -> Option<(&K, &V)>
     where
         K: Borrow<Q>,
     {
         self.tree(self.index_of(key)).get_key_value(key)
     }
 
-    pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
+    pub(crate) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
     {
         self.get_key_value(key).map(|(_, value)| value)
     }
 
-    pub fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
+    pub(crate) fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
     {
@@ -148,16 +148,19 @@ impl<K: Ord + Clone, V: Clone> ChunkedMap<K, V> {
     }
 
     #[inline]
-    pub fn first_key_value(&self) -> Option<(&K, &V)> {
+    pub(crate) fn first_key_value(&self) -> Option<(&K, &V)> {
         self.tree(0).first_key_value()
     }
 
-    pub fn last_key_value(&self) -> Option<(&K, &V)> {
+    pub(crate) fn last_key_value(&self) -> Option<(&K, &V)> {
         self.tree(self.part_count() - 1).last_key_value()
     }
 
     /// Precondition: the bounds are not reversed.
-    pub fn range<R: RangeBounds<K> + Clone>(&self, range: R) -> impl Iterator<Item = (&K, &V)> {
+    pub(crate) fn range<R: RangeBounds<K> + Clone>(
+        &self,
+        range: R,
+    ) -> impl Iterator<Item = (&K, &V)> {
         let index = |bound: Bound<&K>, unbounded| match bound {
             Bound::Included(key) | Bound::Excluded(key) => self.index_of(key),
             Bound::Unbounded => unbounded,
@@ -167,7 +170,7 @@ impl<K: Ord + Clone, V: Clone> ChunkedMap<K, V> {
     }
 
     /// Returns the key's previous value.
-    pub fn insert(&mut self, key: K, value: V) -> Option<V> {
+    pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
         match &mut self.0 {
             Form::One(tree) => {
                 let tree = tree.make_mut();
@@ -198,14 +201,14 @@ impl<K: Ord + Clone, V: Clone> ChunkedMap<K, V> {
         }
     }
 
-    pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
+    pub(crate) fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
     {
         self.remove_entry(key).map(|(_, value)| value)
     }
 
-    pub fn remove_entry<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<(K, V)>
+    pub(crate) fn remove_entry<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<(K, V)>
     where
         K: Borrow<Q>,
     {
@@ -245,7 +248,7 @@ impl<K: Ord + Clone, V: Clone> ChunkedMap<K, V> {
     }
 
     /// See [`super::chunk`]. `heap_bytes` is [`node_bytes`] plus what the items own.
-    pub fn share(
+    pub(crate) fn share(
         &mut self,
         sharing: &mut Sharing<'_>,
         heap_bytes: HeapBytes<BTreeMap<K, V>>,
@@ -256,7 +259,7 @@ impl<K: Ord + Clone, V: Clone> ChunkedMap<K, V> {
     /// Like [`ChunkedMap::share`], for values that are collections themselves. A write would copy
     /// all values of a shared part. So a part with too many `elements` in its values is copied now,
     /// and the values are shared instead.
-    pub fn share_nested(
+    pub(crate) fn share_nested(
         &mut self,
         sharing: &mut Sharing<'_>,
         heap_bytes: HeapBytes<BTreeMap<K, V>>,
@@ -296,7 +299,7 @@ impl<K: Ord + Clone, V: Clone> ChunkedMap<K, V> {
 
     /// Relocates the nodes of one part, by cloning its items. Precondition: `index` is below
     /// [`ChunkedMap::part_count`].
-    pub fn defragment_part(&mut self, index: usize, defrag: &mut Defrag<'_>) {
+    pub(crate) fn defragment_part(&mut self, index: usize, defrag: &mut Defrag<'_>) {
         let Some(tree) = self.chunk_mut(index).get_mut() else { return };
         let bytes = node_bytes(tree);
         if tree.keys().any(|key| defrag.should_move(key, bytes)) {

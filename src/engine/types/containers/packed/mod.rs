@@ -22,7 +22,7 @@ const SHRINK_BYTES_MIN: usize = 256;
 const SPARE_SHARE: usize = 16;
 
 #[derive(Clone, Debug, Default)]
-pub struct Packed {
+pub(crate) struct Packed {
     buffer: Box<[u8]>,
     start: u32,
     end: u32,
@@ -47,7 +47,7 @@ fn length_size(len: usize) -> usize {
 
 /// The encoded size of an entry of `len` bytes.
 #[inline]
-pub fn entry_size(len: usize) -> usize {
+pub(crate) fn entry_size(len: usize) -> usize {
     len + 2 * length_size(len)
 }
 
@@ -83,7 +83,7 @@ fn wide_length(coded: &[u8]) -> usize {
 
 impl Packed {
     /// An empty sequence with room for `bytes` of entries pushed at `end`.
-    pub fn with_room(bytes: usize, end: End) -> Self {
+    pub(crate) fn with_room(bytes: usize, end: End) -> Self {
         let bytes = allocated(bytes);
         let at = match end {
             End::Left => bytes as u32,
@@ -93,20 +93,20 @@ impl Packed {
     }
 
     /// An empty iterator.
-    pub fn empty() -> Iter<'static> {
+    pub(crate) fn empty() -> Iter<'static> {
         Iter { rest: &[] }
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.count as usize
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.count == 0
     }
 
     /// The total encoded size of the entries.
-    pub fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         (self.end - self.start) as usize
     }
 
@@ -118,24 +118,24 @@ impl Packed {
         &self.buffer[self.start as usize..self.end as usize]
     }
 
-    pub fn iter(&self) -> Iter<'_> {
+    pub(crate) fn iter(&self) -> Iter<'_> {
         Iter { rest: self.content() }
     }
 
     /// Iterates from the entry at `offset`. Precondition: `offset` is the start of an entry or the
     /// end of the sequence.
-    pub fn iter_from(&self, offset: usize) -> Iter<'_> {
+    pub(crate) fn iter_from(&self, offset: usize) -> Iter<'_> {
         Iter { rest: &self.content()[offset..] }
     }
 
     /// The offset of the entry that `iter` yields next. Precondition: `iter` belongs to this
     /// sequence and has only been advanced from the front.
-    pub fn offset(&self, iter: &Iter<'_>) -> usize {
+    pub(crate) fn offset(&self, iter: &Iter<'_>) -> usize {
         self.size() - iter.rest.len()
     }
 
     /// The offset of the entry at `index`. Precondition: `index <= len`.
-    pub fn offset_of(&self, index: usize) -> usize {
+    pub(crate) fn offset_of(&self, index: usize) -> usize {
         debug_assert!(index <= self.len());
         let mut iter = self.iter();
         if index <= self.len() / 2 {
@@ -147,7 +147,8 @@ impl Packed {
         }
     }
 
-    pub fn get(&self, index: usize) -> Option<&[u8]> {
+    #[cfg(test)]
+    pub(crate) fn get(&self, index: usize) -> Option<&[u8]> {
         if index >= self.len() {
             return None;
         }
@@ -155,7 +156,7 @@ impl Packed {
     }
 
     /// The offset of the first entry equal to `bytes`.
-    pub fn find(&self, bytes: &[u8]) -> Option<usize> {
+    pub(crate) fn find(&self, bytes: &[u8]) -> Option<usize> {
         let mut iter = self.iter();
         loop {
             let offset = self.offset(&iter);
@@ -173,14 +174,14 @@ impl Packed {
 
     /// Makes room for entries of `size` bytes at the back.
     #[inline]
-    pub fn reserve(&mut self, size: usize) {
+    pub(crate) fn reserve(&mut self, size: usize) {
         if self.buffer.len() - (self.end as usize) < size {
             self.make_room(size, End::Right);
         }
     }
 
     #[inline(always)]
-    pub fn push_back(&mut self, bytes: &[u8]) {
+    pub(crate) fn push_back(&mut self, bytes: &[u8]) {
         let size = entry_size(bytes.len());
         self.reserve(size);
         let end = self.end as usize;
@@ -189,7 +190,7 @@ impl Packed {
         self.count += 1;
     }
 
-    pub fn push_front(&mut self, bytes: &[u8]) {
+    pub(crate) fn push_front(&mut self, bytes: &[u8]) {
         let size = entry_size(bytes.len());
         if (self.start as usize) < size {
             self.make_room(size, End::Left);
@@ -201,7 +202,7 @@ impl Packed {
     }
 
     /// Inserts before the entry at `offset`.
-    pub fn insert(&mut self, offset: usize, bytes: &[u8]) {
+    pub(crate) fn insert(&mut self, offset: usize, bytes: &[u8]) {
         let size = entry_size(bytes.len());
         let at = self.resize_gap(offset..offset, size);
         write_entry(&mut self.buffer[at..at + size], bytes);
@@ -209,7 +210,7 @@ impl Packed {
     }
 
     /// Replaces the entry at `offset`.
-    pub fn replace(&mut self, offset: usize, bytes: &[u8]) {
+    pub(crate) fn replace(&mut self, offset: usize, bytes: &[u8]) {
         let size = entry_size(bytes.len());
         let at = self.resize_gap(self.extent(offset, 1), size);
         write_entry(&mut self.buffer[at..at + size], bytes);
@@ -217,33 +218,14 @@ impl Packed {
     }
 
     /// Removes the entry at `offset`.
-    pub fn remove(&mut self, offset: usize) {
+    pub(crate) fn remove(&mut self, offset: usize) {
         self.resize_gap(self.extent(offset, 1), 0);
         self.count -= 1;
         self.fit();
     }
 
-    /// Like `Vec::swap_remove` on groups of `group` entries: removes the group at `offset` and
-    /// moves the last group into its place. Precondition: the sequence consists of whole groups.
-    pub fn swap_remove(&mut self, offset: usize, group: usize) {
-        let mut hole = self.extent(offset, group);
-        let mut tail = self.iter();
-        tail.skip_back(group);
-        let last_size = self.size() - tail.rest.len();
-        let (start, end) = (self.start as usize, self.end as usize);
-        hole.start += start;
-        hole.end += start;
-        if hole.end < end {
-            self.buffer[hole.end..end].rotate_right(last_size);
-            self.buffer.copy_within(hole.end..end, hole.start);
-        }
-        self.end -= hole.len() as u32;
-        self.count -= group as u32;
-        self.fit();
-    }
-
     /// Drops `count` entries from one end. Precondition: `count <= len`.
-    pub fn discard(&mut self, count: usize, end: End) {
+    pub(crate) fn discard(&mut self, count: usize, end: End) {
         debug_assert!(count <= self.len());
         match end {
             End::Left => self.start += self.offset_of(count) as u32,
@@ -254,7 +236,7 @@ impl Packed {
     }
 
     /// Keeps the entries for which `keep` returns true. It is called with each in order.
-    pub fn retain(&mut self, mut keep: impl FnMut(&[u8]) -> bool) {
+    pub(crate) fn retain(&mut self, mut keep: impl FnMut(&[u8]) -> bool) {
         let (mut read, mut write) = (self.start as usize, self.start as usize);
         let end = self.end as usize;
         while read < end {
@@ -274,7 +256,7 @@ impl Packed {
     }
 
     /// Takes the entries from `index` on. Precondition: `index <= len`.
-    pub fn split_off(&mut self, index: usize) -> Self {
+    pub(crate) fn split_off(&mut self, index: usize) -> Self {
         let offset = self.offset_of(index);
         let tail = &self.content()[offset..];
         let mut split = Self::with_room(tail.len(), End::Right);
@@ -285,7 +267,7 @@ impl Packed {
         split
     }
 
-    pub fn append(&mut self, other: &Self) {
+    pub(crate) fn append(&mut self, other: &Self) {
         let size = other.size();
         self.reserve(size);
         let end = self.end as usize;
@@ -381,18 +363,18 @@ impl Packed {
 
 /// A double-ended iterator over a [`Packed`].
 #[derive(Clone, Debug)]
-pub struct Iter<'a> {
+pub(crate) struct Iter<'a> {
     rest: &'a [u8],
 }
 
 impl<'a> Iter<'a> {
-    pub fn skip_front(&mut self, count: usize) {
+    pub(crate) fn skip_front(&mut self, count: usize) {
         for _ in 0..count {
             self.next();
         }
     }
 
-    pub fn skip_back(&mut self, count: usize) {
+    pub(crate) fn skip_back(&mut self, count: usize) {
         for _ in 0..count {
             self.next_back();
         }

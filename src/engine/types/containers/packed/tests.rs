@@ -13,7 +13,6 @@ enum Operation {
     Insert(usize, Vec<u8>),
     Replace(usize, Vec<u8>),
     Remove(usize),
-    SwapRemove(usize),
     Discard(usize, End),
     RetainUnlike(usize),
     SplitAndAppend(usize),
@@ -36,7 +35,6 @@ fn operation() -> impl Strategy<Value = Operation> {
         2 => (any::<usize>(), string()).prop_map(|(at, bytes)| Operation::Insert(at, bytes)),
         2 => (any::<usize>(), string()).prop_map(|(at, bytes)| Operation::Replace(at, bytes)),
         1 => any::<usize>().prop_map(Operation::Remove),
-        1 => any::<usize>().prop_map(Operation::SwapRemove),
         1 => (0usize..6, end).prop_map(|(count, end)| Operation::Discard(count, end)),
         1 => any::<usize>().prop_map(Operation::RetainUnlike),
         1 => any::<usize>().prop_map(Operation::SplitAndAppend),
@@ -76,10 +74,6 @@ fn apply(packed: &mut Packed, model: &mut VecDeque<Vec<u8>>, operation: Operatio
             packed.remove(packed.offset_of(at % len));
             model.remove(at % len);
         }
-        Operation::SwapRemove(at) => {
-            packed.swap_remove(packed.offset_of(at % len), 1);
-            model.swap_remove_back(at % len);
-        }
         Operation::RetainUnlike(at) => {
             let unlike = model[at % len].clone();
             packed.retain(|bytes| bytes != unlike);
@@ -118,24 +112,6 @@ proptest! {
             prop_assert_eq!(packed.find(bytes), first.map(|at| packed.offset_of(at)));
         }
         prop_assert_eq!(packed.get(model.len()), None);
-    }
-
-    #[test]
-    fn removed_groups_are_replaced_by_the_last_group(
-        groups in prop::collection::vec((string(), string()), 1..20),
-        at in any::<usize>(),
-    ) {
-        let mut model = groups;
-        let mut packed = Packed::default();
-        for (first, second) in &model {
-            packed.push_back(first);
-            packed.push_back(second);
-        }
-        let at = at % model.len();
-        packed.swap_remove(packed.offset_of(at * 2), 2);
-        model.swap_remove(at);
-        let flat = model.iter().flat_map(|(first, second)| [first, second]);
-        prop_assert!(packed.iter().eq(flat.map(Vec::as_slice)));
     }
 }
 

@@ -228,12 +228,12 @@ fn clear_deadline(bytes: &mut Vec<u8>, index: usize, field_len: usize) -> bool {
 impl Pairs {
     /// Whether the lengths can be encoded.
     #[inline]
-    pub fn can_hold(field: &[u8], value: &[u8]) -> bool {
+    pub(crate) fn can_hold(field: &[u8], value: &[u8]) -> bool {
         field.len() <= FIELD_BYTES_MAX && value.len() <= VALUE_BYTES_MAX
     }
 
     /// What [`Pairs::size`] is for these pairs in the `hashtable` encoding.
-    pub fn size_of_table<'a>(
+    pub(crate) fn size_of_table<'a>(
         pairs: impl Iterator<Item = (&'a [u8], &'a [u8])>,
         deadlines: usize,
     ) -> usize {
@@ -243,31 +243,31 @@ impl Pairs {
 
     /// The number of pairs.
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         Header::read(&self.bytes).len
     }
 
     /// Whether the hash has the `hashtable` encoding.
     #[inline]
-    pub fn is_table(&self) -> bool {
+    pub(crate) fn is_table(&self) -> bool {
         Header::read(&self.bytes).is_table
     }
 
     /// Whether the hash has the `listpack` encoding and no deadlines.
     #[inline]
-    pub fn is_plain(&self) -> bool {
+    pub(crate) fn is_plain(&self) -> bool {
         self.bytes.first() != Some(&0)
     }
 
     /// The size of the allocation.
     #[inline]
-    pub fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         self.bytes.len()
     }
 
     /// The accounted size.
     #[inline]
-    pub fn logical_bytes(&self) -> usize {
+    pub(crate) fn logical_bytes(&self) -> usize {
         Header::read(&self.bytes).accounted
     }
 
@@ -276,16 +276,16 @@ impl Pairs {
         prefetch_compact(&self.bytes);
     }
 
-    pub fn defragment(&mut self, defrag: &mut Defrag<'_>) {
+    pub(crate) fn defragment(&mut self, defrag: &mut Defrag<'_>) {
         defrag.slice(&mut self.bytes);
     }
 
-    pub fn iter(&self) -> Iter<'_> {
+    pub(crate) fn iter(&self) -> Iter<'_> {
         Iter::over(&self.bytes)
     }
 
     /// The pairs at these positions. Precondition: the range is within the hash.
-    pub fn range(&self, range: Range<usize>) -> Iter<'_> {
+    pub(crate) fn range(&self, range: Range<usize>) -> Iter<'_> {
         let mut iter = self.iter();
         iter.by_ref().take(range.start).for_each(drop);
         let from_start = iter.rest;
@@ -294,7 +294,7 @@ impl Pairs {
     }
 
     #[inline]
-    pub fn get(&self, field: &[u8]) -> Option<&[u8]> {
+    pub(crate) fn get(&self, field: &[u8]) -> Option<&[u8]> {
         find(&self.bytes, field).map(|place| &self.bytes[place.value])
     }
 
@@ -303,14 +303,14 @@ impl Pairs {
     ///
     /// Preconditions: [`Pairs::can_hold`]; there are fewer than 255 pairs; and the accounted size
     /// stays below 64 KiB, unless the hash is plain.
-    pub fn set(&mut self, field: &[u8], value: &[u8]) -> bool {
+    pub(crate) fn set(&mut self, field: &[u8], value: &[u8]) -> bool {
         edit(&mut self.bytes, |bytes| set(bytes, field, value))
     }
 
     /// Sets alternating fields and values. Returns the number of new fields.
     ///
     /// Preconditions: as for [`Pairs::set`].
-    pub fn set_all(&mut self, pairs: &[&[u8]]) -> usize {
+    pub(crate) fn set_all(&mut self, pairs: &[&[u8]]) -> usize {
         let sizes = pairs.chunks_exact(2).map(|pair| size_of_pair(pair[0].len(), pair[1].len()));
         let room = if self.bytes.is_empty() { 1 + sizes.sum::<usize>() } else { 0 };
         edit(&mut self.bytes, |bytes| {
@@ -321,7 +321,7 @@ impl Pairs {
 
     /// Removes the field with its deadline, and moves the last one into its place. Returns whether
     /// it existed.
-    pub fn remove(&mut self, field: &[u8]) -> bool {
+    pub(crate) fn remove(&mut self, field: &[u8]) -> bool {
         let Some(Place { index, pair, value }) = find(&self.bytes, field) else { return false };
         edit(&mut self.bytes, |bytes| {
             let later = Iter { rest: &bytes[pair.end..] };
@@ -343,7 +343,7 @@ impl Pairs {
     }
 
     /// Changes the encoding to `hashtable`.
-    pub fn make_table(&mut self) {
+    pub(crate) fn make_table(&mut self) {
         let old = Header::read(&self.bytes);
         if old.is_table {
             return;
@@ -359,18 +359,18 @@ impl Pairs {
 
     /// The deadlines in ascending order.
     #[inline]
-    pub fn deadlines(&self) -> impl DoubleEndedIterator<Item = Millis> {
+    pub(crate) fn deadlines(&self) -> impl DoubleEndedIterator<Item = Millis> {
         records(&self.bytes).map(|(_, deadline)| deadline.ms())
     }
 
     /// The number of fields that have a deadline.
     #[inline]
-    pub fn deadline_count(&self) -> usize {
+    pub(crate) fn deadline_count(&self) -> usize {
         Header::read(&self.bytes).deadlines
     }
 
     /// The fields that have a deadline, in iteration order.
-    pub fn expiring_fields(&self) -> impl Iterator<Item = (Millis, &[u8])> {
+    pub(crate) fn expiring_fields(&self) -> impl Iterator<Item = (Millis, &[u8])> {
         let fields = self.iter().map(|(field, _)| field);
         self.deadlines_by_position()
             .into_iter()
@@ -379,24 +379,24 @@ impl Pairs {
             .filter(|(at, _)| *at != 0)
     }
 
-    pub fn deadlines_by_position(&self) -> [StoredDeadline; COMPACT_LEN_MAX + 1] {
+    pub(crate) fn deadlines_by_position(&self) -> [StoredDeadline; COMPACT_LEN_MAX + 1] {
         let mut deadlines = [StoredDeadline::NONE; COMPACT_LEN_MAX + 1];
         records(&self.bytes).for_each(|(index, deadline)| deadlines[index] = deadline);
         deadlines
     }
 
-    pub fn deadline(&self, field: &[u8]) -> Option<StoredDeadline> {
+    pub(crate) fn deadline(&self, field: &[u8]) -> Option<StoredDeadline> {
         let index = self.index_if_expiring(field)?;
         records(&self.bytes).find(|(other, _)| *other == index).map(|(_, deadline)| deadline)
     }
 
-    pub fn mark_all_absolute(&mut self) {
+    pub(crate) fn mark_all_absolute(&mut self) {
         let records = Header::read(&self.bytes).records();
         self.bytes[records].iter_mut().step_by(RECORD_BYTES).for_each(|it| *it |= ABSOLUTE);
     }
 
     /// Returns false if the field does not exist. Precondition: the deadline fits in 48 bits.
-    pub fn set_deadline(&mut self, field: &[u8], deadline: StoredDeadline) -> bool {
+    pub(crate) fn set_deadline(&mut self, field: &[u8], deadline: StoredDeadline) -> bool {
         let at_ms = deadline.ms();
         assert!(at_ms < 1 << 48, "invariant: commands and loaders check the deadline");
         let Some(Place { index, .. }) = find(&self.bytes, field) else { return false };
@@ -416,7 +416,7 @@ impl Pairs {
 
     /// Returns whether the field had a deadline.
     #[inline]
-    pub fn clear_deadline(&mut self, field: &[u8]) -> bool {
+    pub(crate) fn clear_deadline(&mut self, field: &[u8]) -> bool {
         let Some(index) = self.index_if_expiring(field) else { return false };
         edit(&mut self.bytes, |bytes| clear_deadline(bytes, index, field.len()))
     }
@@ -439,18 +439,18 @@ pub(super) struct PairsDraft {
 
 impl PairsDraft {
     #[inline]
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { pairs: Draft::new(1), deadlines: Vec::new(), deadline_bytes: 0 }
     }
 
     #[inline]
-    pub fn logical_bytes(&self) -> usize {
+    pub(crate) fn logical_bytes(&self) -> usize {
         if self.pairs.len() == 0 { 0 } else { self.pairs.bytes.len() + self.deadline_bytes }
     }
 
     /// Returns false if the field exists, or the hash would change its encoding.
     #[inline]
-    pub fn try_push(&mut self, field: &[u8], value: &[u8]) -> bool {
+    pub(crate) fn try_push(&mut self, field: &[u8], value: &[u8]) -> bool {
         let pairs = &mut self.pairs;
         let is_admitted = pairs.len() < COMPACT_LEN_MAX
             && field.len().max(value.len()) <= COMPACT_STRING_BYTES_MAX
@@ -467,12 +467,12 @@ impl PairsDraft {
     }
 
     /// Preconditions: the field is the last one and has no deadline; the time fits in 48 bits.
-    pub fn expire_last(&mut self, field: &[u8], deadline: StoredDeadline) {
+    pub(crate) fn expire_last(&mut self, field: &[u8], deadline: StoredDeadline) {
         self.deadlines.push((deadline, (self.pairs.len() - 1) as u8));
         self.deadline_bytes += field.len() + DEADLINE_OVERHEAD_BYTES;
     }
 
-    pub fn finish(&mut self) -> Pairs {
+    pub(crate) fn finish(&mut self) -> Pairs {
         let (len, deadlines) = (self.pairs.len(), self.deadlines.len());
         let header = Header { len, deadlines, is_table: false, accounted: self.logical_bytes() };
         let pairs = &self.pairs.bytes[1..];

@@ -26,7 +26,7 @@ pub(super) enum Action {
 impl Action {
     /// Whether the matches are changed in one pass. Otherwise each is looked up by its address,
     /// which is faster for a single one, and gives RedisJSON's results if they overlap.
-    pub fn is_bulk(self, path: &Path<'_>) -> bool {
+    pub(crate) fn is_bulk(self, path: &Path<'_>) -> bool {
         let dialect = path.dialect;
         match self {
             _ if path.is_singular() => false,
@@ -45,26 +45,30 @@ impl Action {
 /// Which of the selected values a command changes, and how.
 #[derive(Clone, Copy)]
 pub(super) struct Selection {
-    pub is_wanted: fn(NodeRef<'_>) -> bool,
-    pub action: Action,
+    pub(crate) is_wanted: fn(NodeRef<'_>) -> bool,
+    pub(crate) action: Action,
 }
 
 impl Selection {
-    pub fn all(action: Action) -> Self {
+    pub(crate) fn all(action: Action) -> Self {
         Self { is_wanted: |_| true, action }
     }
 }
 
 /// A bulk edit whose matches have been found.
 pub(super) struct Bulk<'a, 'p> {
-    pub matches: Matches,
+    pub(crate) matches: Matches,
     path: &'a Path<'p>,
     action: Action,
     may_be_typed: bool,
 }
 
 impl<'a, 'p> Bulk<'a, 'p> {
-    pub fn find(editor: &Editor<'_>, path: &'a Path<'p>, selection: Selection) -> Result<Self> {
+    pub(crate) fn find(
+        editor: &Editor<'_>,
+        path: &'a Path<'p>,
+        selection: Selection,
+    ) -> Result<Self> {
         let mut is_typed = false;
         let matches = path.matches(editor.root(), editor.meter, &mut |value, is_element| {
             let is_wanted = (selection.is_wanted)(value);
@@ -75,7 +79,7 @@ impl<'a, 'p> Bulk<'a, 'p> {
     }
 
     /// `change` is `None` for [`Action::Remove`].
-    pub fn run(
+    pub(crate) fn run(
         &self,
         editor: &mut Editor<'_>,
         effect: &mut Effect,
@@ -110,7 +114,7 @@ impl<'a, 'p> Bulk<'a, 'p> {
 
 /// The results of a change, in the order of the selected values.
 pub(super) struct Results<T> {
-    pub each: Vec<Option<T>>,
+    pub(crate) each: Vec<Option<T>>,
     /// The one that RedisJSON changes last.
     last: Option<usize>,
 }
@@ -198,11 +202,11 @@ impl<T> Results<T> {
     }
 
     /// The result for a legacy path. `lack` describes a value of the wrong type.
-    pub fn into_last(mut self, lack: &str) -> Result<T> {
+    pub(crate) fn into_last(mut self, lack: &str) -> Result<T> {
         self.last.and_then(|at| self.each[at].take()).ok_or_else(|| no_path_or(lack))
     }
 
-    pub fn reply_each(self, reply: &mut Reply, mut write: impl FnMut(&mut Reply, T)) {
+    pub(crate) fn reply_each(self, reply: &mut Reply, mut write: impl FnMut(&mut Reply, T)) {
         reply.array(self.each.len());
         for result in self.each {
             match result {
@@ -212,7 +216,7 @@ impl<T> Results<T> {
         }
     }
 
-    pub fn reply(
+    pub(crate) fn reply(
         self,
         reply: &mut Reply,
         path: &Path<'_>,

@@ -31,7 +31,7 @@ pub(super) enum Effect {
 
 impl Effect {
     /// Sends the command. Precondition: the path is portable, or `address` is its only match.
-    pub fn command(path: &Path<'_>, address: &Address) -> Self {
+    pub(crate) fn command(path: &Path<'_>, address: &Address) -> Self {
         if path.is_portable {
             return Self::Command;
         }
@@ -42,7 +42,7 @@ impl Effect {
     }
 
     /// Sends the innermost value that contains all these, and that a path can safely name.
-    pub fn enclosing<'a>(addresses: impl IntoIterator<Item = &'a Address>) -> Self {
+    pub(crate) fn enclosing<'a>(addresses: impl IntoIterator<Item = &'a Address>) -> Self {
         let common = addresses.into_iter().map(Vec::as_slice).reduce(|common, next| {
             &common[..common.iter().zip(next).take_while(|(one, other)| one == other).count()]
         });

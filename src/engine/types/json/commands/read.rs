@@ -32,7 +32,7 @@ pub(super) enum Format {
 
 impl Format {
     /// `text` is the command's name for [`Format::Text`].
-    pub fn parse(argument: &[u8], text: &[u8]) -> Result<Self> {
+    pub(crate) fn parse(argument: &[u8], text: &[u8]) -> Result<Self> {
         match argument {
             b"EXPAND1" => Ok(Self::Shallow),
             b"EXPAND" => Ok(Self::Expanded),
@@ -41,7 +41,7 @@ impl Format {
         }
     }
 
-    pub fn write(
+    pub(crate) fn write(
         self,
         reply: &mut Reply,
         value: NodeRef<'_>,

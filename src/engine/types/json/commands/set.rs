@@ -86,7 +86,7 @@ pub(super) enum Target {
 }
 
 impl Target {
-    pub fn find(
+    pub(crate) fn find(
         path: &Path<'_>,
         root: NodeRef<'_>,
         when: Condition,
@@ -107,7 +107,7 @@ impl Target {
         }
     }
 
-    pub fn addresses(&self) -> &[Address] {
+    pub(crate) fn addresses(&self) -> &[Address] {
         match self {
             Self::Existing(all) => all,
             Self::Parent(address) => std::slice::from_ref(address),
@@ -116,7 +116,7 @@ impl Target {
     }
 
     /// Drops the addresses whose values are replaced along with an outer one.
-    pub fn outermost(self, path: &Path<'_>) -> Self {
+    pub(crate) fn outermost(self, path: &Path<'_>) -> Self {
         match self {
             Self::Existing(all) if !path.dialect.lacks(Fix::NestedSets) => {
                 Self::Existing(outermost(all, path.dialect))
@@ -137,7 +137,7 @@ impl Target {
     }
 
     /// Returns whether the value was stored anywhere.
-    pub fn store(
+    pub(crate) fn store(
         &self,
         editor: &mut Editor<'_>,
         path: &Path<'_>,

@@ -11,7 +11,7 @@ use crate::engine::types::json::node::{Equality, Node, NodeRef};
 use crate::engine::types::json::packed::View;
 
 /// Alternatives, each of which has tests that must all pass.
-pub(super) struct Filter<'a>(pub Vec<Vec<Test<'a>>>);
+pub(super) struct Filter<'a>(pub(crate) Vec<Vec<Test<'a>>>);
 
 pub(super) enum Test<'a> {
     Group(Filter<'a>),
@@ -43,11 +43,11 @@ impl<'a> Operand<'a> {
         }
     }
 
-    pub fn is_singular(&self) -> bool {
+    pub(crate) fn is_singular(&self) -> bool {
         is_singular(self.segments())
     }
 
-    pub fn literal(&self) -> Option<View<'_>> {
+    pub(crate) fn literal(&self) -> Option<View<'_>> {
         if let Self::Literal(literal) = self { Some(literal.borrow().view()) } else { None }
     }
 }
@@ -71,7 +71,7 @@ impl Operator {
 }
 
 impl<'d> Search<'_, 'd> {
-    pub fn passes(&self, filter: &Filter<'_>, value: NodeRef<'d>) -> Found {
+    pub(crate) fn passes(&self, filter: &Filter<'_>, value: NodeRef<'d>) -> Found {
         any(&filter.0, |tests| Ok(!any(tests, |test| Ok(!self.holds(test, value)?))?))
     }
 

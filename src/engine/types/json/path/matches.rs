@@ -31,9 +31,9 @@ pub(in crate::engine::types::json) type Visit = u64;
 #[derive(Default)]
 pub(in crate::engine::types::json) struct Matches {
     entries: Vec<Entry>,
-    pub selected: usize,
+    pub(crate) selected: usize,
     /// How many of the selected values are in the tree.
-    pub wanted: usize,
+    pub(crate) wanted: usize,
 }
 
 /// The items of a value that are matches or lead to some.
@@ -41,7 +41,7 @@ pub(in crate::engine::types::json) struct Children(SmallVec<[Visit; 4]>);
 
 impl Children {
     /// The position and the visits of each, in document order.
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = (usize, &[Visit])> {
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = (usize, &[Visit])> {
         let items = self.0.chunk_by(|one, other| one >> 32 == other >> 32);
         items.map(|visits| ((visits[0] >> 32) as usize, visits))
     }
@@ -49,7 +49,7 @@ impl Children {
 
 impl Path<'_> {
     /// `is_wanted` also learns whether the value is an element of an array.
-    pub fn matches(
+    pub(crate) fn matches(
         &self,
         root: NodeRef<'_>,
         meter: &Meter,
@@ -88,17 +88,17 @@ impl Matches {
         Ok(())
     }
 
-    pub fn root(&self) -> &'static [Visit] {
+    pub(crate) fn root(&self) -> &'static [Visit] {
         if self.entries.is_empty() { &[] } else { &[0] }
     }
 
     /// The numbers under which the value itself is selected.
-    pub fn numbers(&self, value: &[Visit]) -> impl Iterator<Item = usize> {
+    pub(crate) fn numbers(&self, value: &[Visit]) -> impl Iterator<Item = usize> {
         let numbers = value.iter().map(|visit| self.entries[*visit as u32 as usize].number);
         numbers.filter(|it| *it != INNER).map(|it| it as usize)
     }
 
-    pub fn children(&self, value: &[Visit], meter: &Meter) -> Result<Children, Limit> {
+    pub(crate) fn children(&self, value: &[Visit], meter: &Meter) -> Result<Children, Limit> {
         let entry = |at: u32| &self.entries[at as usize];
         let parents = value.iter().map(|it| *it as u32).filter(|it| entry(*it).number == INNER);
         let children = parents.flat_map(|parent| {
@@ -114,7 +114,11 @@ impl Matches {
     }
 
     /// The address of the innermost value that is or contains every match, and whether it is one.
-    pub fn enclosing(&self, root: NodeRef<'_>, meter: &Meter) -> Result<(Address, bool), Limit> {
+    pub(crate) fn enclosing(
+        &self,
+        root: NodeRef<'_>,
+        meter: &Meter,
+    ) -> Result<(Address, bool), Limit> {
         let (mut address, mut value, mut visits) = (Address::new(), root, self.root().to_vec());
         while self.numbers(&visits).next().is_none() {
             let children = self.children(&visits, meter)?;
@@ -133,7 +137,7 @@ impl Matches {
     }
 
     /// The number of the last match in the order of [`super::inner_first`].
-    pub fn outermost(
+    pub(crate) fn outermost(
         &self,
         value: NodeRef<'_>,
         visits: &[Visit],

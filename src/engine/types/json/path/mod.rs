@@ -24,10 +24,10 @@ use crate::engine::base::bytes::SmallBytes;
 
 pub(super) struct Path<'a> {
     /// It does not start with `$`. Commands then reply with one result instead of an array.
-    pub is_legacy: bool,
+    pub(crate) is_legacy: bool,
     /// A replica selects the same values with this text, so a write can be sent as it is.
-    pub is_portable: bool,
-    pub dialect: Dialect,
+    pub(crate) is_portable: bool,
+    pub(crate) dialect: Dialect,
     segments: Vec<Segment<'a>>,
 }
 
@@ -70,7 +70,7 @@ pub(super) enum Step {
 
 impl Step {
     /// The step with the same text, if the parent is of the other kind.
-    pub fn converted(&self, parent: NodeRef<'_>) -> Option<Self> {
+    pub(crate) fn converted(&self, parent: NodeRef<'_>) -> Option<Self> {
         match (self, parent.is(Kind::Array)) {
             (Self::Name(name), true) => str::from_utf8(name).ok()?.parse().ok().map(Self::Index),
             (Self::Index(index), false) => Some(Self::Name(index.to_string().as_bytes().into())),
@@ -89,32 +89,32 @@ pub(super) enum Leaf<'a> {
 }
 
 impl Path<'_> {
-    pub fn is_root(&self) -> bool {
+    pub(crate) fn is_root(&self) -> bool {
         self.segments.is_empty()
     }
 
     /// `None` for the root, and if the path can select several values.
-    pub fn leaf(&self) -> Option<Leaf<'_>> {
+    pub(crate) fn leaf(&self) -> Option<Leaf<'_>> {
         self.last().filter(|_| self.is_singular())
     }
 
     /// The last segment, if that is a single name or index.
-    pub fn last(&self) -> Option<Leaf<'_>> {
+    pub(crate) fn last(&self) -> Option<Leaf<'_>> {
         self.segments.last()?.leaf()
     }
 
     /// Whether it selects at most one value in any document.
-    pub fn is_singular(&self) -> bool {
+    pub(crate) fn is_singular(&self) -> bool {
         is_singular(&self.segments)
     }
 
     /// Whether one match can be inside another.
-    pub fn is_recursive(&self) -> bool {
+    pub(crate) fn is_recursive(&self) -> bool {
         self.segments.iter().any(|it| matches!(it, Segment::Descendants))
     }
 
     /// Whether it can select a value more than once.
-    pub fn may_repeat(&self) -> bool {
+    pub(crate) fn may_repeat(&self) -> bool {
         let is_list = |it: &Segment<'_>| {
             matches!(it, Segment::Names(_) | Segment::Indexes(_) | Segment::Union(_))
                 && it.leaf().is_none()

@@ -26,12 +26,12 @@ pub(super) type Found = Result<bool, CommandError>;
 #[derive(Default)]
 pub(super) struct Trail<'t> {
     /// `None` at the root.
-    pub outer: Option<&'t Trail<'t>>,
+    pub(crate) outer: Option<&'t Trail<'t>>,
     /// Only a member has one.
-    pub name: Option<&'t [u8]>,
-    pub position: usize,
+    pub(crate) name: Option<&'t [u8]>,
+    pub(crate) position: usize,
     /// For [`super::Matches`]: the last entry that it has made for an item of this value, or 0.
-    pub last_child: Cell<u32>,
+    pub(crate) last_child: Cell<u32>,
 }
 
 impl<'t> Trail<'t> {
@@ -57,7 +57,7 @@ impl<'t> Trail<'t> {
 
 impl Path<'_> {
     /// For a legacy path, only the first value.
-    pub fn values<'d>(
+    pub(crate) fn values<'d>(
         &self,
         root: NodeRef<'d>,
         meter: &Meter,
@@ -65,7 +65,7 @@ impl Path<'_> {
         self.values_up_to(if self.is_legacy { 1 } else { usize::MAX }, root, meter)
     }
 
-    pub fn values_up_to<'d>(
+    pub(crate) fn values_up_to<'d>(
         &self,
         count: usize,
         root: NodeRef<'d>,
@@ -81,7 +81,7 @@ impl Path<'_> {
     }
 
     /// The address of each value, or `None` if the value is not wanted.
-    pub fn locate(
+    pub(crate) fn locate(
         &self,
         root: NodeRef<'_>,
         meter: &Meter,
@@ -98,7 +98,11 @@ impl Path<'_> {
 
     /// The addresses of the values that all segments but the last select. Precondition: the path is
     /// not the root.
-    pub fn parents(&self, root: NodeRef<'_>, meter: &Meter) -> Result<Vec<Address>, CommandError> {
+    pub(crate) fn parents(
+        &self,
+        root: NodeRef<'_>,
+        meter: &Meter,
+    ) -> Result<Vec<Address>, CommandError> {
         let mut addresses = Vec::new();
         self.search(&self.segments[..self.segments.len() - 1], root, meter, &mut |trail, _| {
             addresses.push(trail.address(meter)?);
@@ -108,7 +112,7 @@ impl Path<'_> {
     }
 
     /// Whether one of the names at the end of the path is missing from an object that it reaches.
-    pub fn lacks_member(
+    pub(crate) fn lacks_member(
         &self,
         root: NodeRef<'_>,
         ignores_last: bool,
@@ -146,15 +150,15 @@ pub(super) type Visit<'v, 'd> = dyn FnMut(&Trail<'_>, NodeRef<'d>) -> Found + 'v
 #[derive(Clone, Copy)]
 pub(super) struct Search<'s, 'd> {
     /// What `$` means in a filter.
-    pub root: NodeRef<'d>,
-    pub dialect: Dialect,
-    pub is_in_filter: bool,
-    pub meter: &'s Meter,
-    pub patterns: &'s RefCell<Option<Patterns>>,
+    pub(crate) root: NodeRef<'d>,
+    pub(crate) dialect: Dialect,
+    pub(crate) is_in_filter: bool,
+    pub(crate) meter: &'s Meter,
+    pub(crate) patterns: &'s RefCell<Option<Patterns>>,
 }
 
 impl<'d> Search<'_, 'd> {
-    pub fn select(
+    pub(crate) fn select(
         &self,
         segments: &[Segment<'_>],
         trail: &Trail<'_>,

@@ -441,9 +441,9 @@ fn rpoplpush(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 
 /// The arguments of LMPOP, or of BLMPOP after the timeout.
 pub(super) struct MultiPop<'a, 'b> {
-    pub keys: &'a [&'b [u8]],
-    pub end: End,
-    pub count: usize,
+    pub(crate) keys: &'a [&'b [u8]],
+    pub(crate) end: End,
+    pub(crate) count: usize,
 }
 
 impl<'a, 'b> MultiPop<'a, 'b> {

@@ -21,19 +21,19 @@ use crate::engine::base::number::float;
 use crate::engine::handlers::Context;
 use crate::engine::types::sorted_set::SortedSet;
 
-pub use range::{collect, store};
+pub(crate) use range::{collect, store};
 pub(in crate::engine) use table::FAMILY;
 
 const NOT_A_NUMBER: CommandError = CommandError::text("ERR resulting score is not a number (NaN)");
 
 /// The options of ZADD.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct AddOptions {
-    pub absent_only: bool,
-    pub present_only: bool,
+pub(crate) struct AddOptions {
+    pub(crate) absent_only: bool,
+    pub(crate) present_only: bool,
     greater_only: bool,
     less_only: bool,
-    pub count_changes: bool,
+    pub(crate) count_changes: bool,
     increment: bool,
 }
 
@@ -71,7 +71,7 @@ fn add(
 }
 
 /// Adds members with their scores. Precondition: there is at least one.
-pub fn add_scored<'a>(
+pub(crate) fn add_scored<'a>(
     context: &mut Context<'_>,
     key: &[u8],
     options: AddOptions,

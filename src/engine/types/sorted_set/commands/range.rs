@@ -293,7 +293,7 @@ pub(super) fn zrangestore(
 }
 
 /// Builds a result that is to be stored.
-pub fn collect<'a>(
+pub(crate) fn collect<'a>(
     members: impl Iterator<Item = (&'a [u8], f64)>,
     room: Room,
 ) -> Result<SortedSet, CommandError> {
@@ -309,7 +309,7 @@ pub fn collect<'a>(
 
 /// Stores a result at `target` and replies with its length. An empty result deletes the key
 /// instead.
-pub fn store(context: &mut Context<'_>, target: &[u8], set: SortedSet, event: &'static str) {
+pub(crate) fn store(context: &mut Context<'_>, target: &[u8], set: SortedSet, event: &'static str) {
     context.request.work.add_result(2 * set.len(), set.bytes());
     context.reply.count(set.len());
     if !set.is_empty() {

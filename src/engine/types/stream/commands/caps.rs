@@ -21,24 +21,24 @@ pub(super) struct Caps {
 }
 
 impl Caps {
-    pub const NONE: Self = Self { entries: UNLIMITED, bytes: UNLIMITED };
+    pub(crate) const NONE: Self = Self { entries: UNLIMITED, bytes: UNLIMITED };
 
-    pub fn set_count(&mut self, argument: &[u8]) -> Result {
+    pub(crate) fn set_count(&mut self, argument: &[u8]) -> Result {
         self.entries = positive(argument, "ERR MAXCOUNT must be a positive integer")?;
         Ok(())
     }
 
-    pub fn set_size(&mut self, argument: &[u8]) -> Result {
+    pub(crate) fn set_size(&mut self, argument: &[u8]) -> Result {
         self.bytes = positive(argument, "ERR MAXSIZE must be a positive integer")?;
         Ok(())
     }
 
-    pub fn limit_size(&mut self, bytes: usize) {
+    pub(crate) fn limit_size(&mut self, bytes: usize) {
         self.bytes = self.bytes.min(bytes);
     }
 
     /// The most entries that one stream can yield with this COUNT, where 0 means all.
-    pub fn per_stream(self, count: usize) -> Result<usize> {
+    pub(crate) fn per_stream(self, count: usize) -> Result<usize> {
         if count > self.entries {
             return Err(CommandError::text("ERR MAXCOUNT must be greater than or equal to COUNT"));
         }
@@ -46,12 +46,12 @@ impl Caps {
         Ok(count.min(self.bytes.div_ceil(ENTRY_BYTES_MIN)))
     }
 
-    pub fn are_reached(self) -> bool {
+    pub(crate) fn are_reached(self) -> bool {
         self.entries == 0
     }
 
     /// Counts the header of a stream. Its first entry follows whatever the size.
-    pub fn begin_stream(&mut self, key: &[u8]) {
+    pub(crate) fn begin_stream(&mut self, key: &[u8]) {
         if self.bytes != UNLIMITED {
             self.bytes = self.bytes.saturating_sub(header_bytes(2) + bulk_bytes(key.len()));
         }
@@ -59,7 +59,7 @@ impl Caps {
 
     /// Counts an entry, unless the reply is full. As in Redis, the last one may exceed the size.
     #[inline]
-    pub fn admit(&mut self, id: StreamId, entry: Option<&Entry<'_>>) -> bool {
+    pub(crate) fn admit(&mut self, id: StreamId, entry: Option<&Entry<'_>>) -> bool {
         if self.are_reached() {
             return false;
         }

@@ -27,7 +27,7 @@ fn steps_per_entry(stream: &Stream) -> u64 {
 
 /// XADD and XTRIM with DELREF or ACKED. The estimate runs the same search as the command, up to the
 /// work limit.
-pub fn trim(context: &Context<'_>, args: &[&[u8]]) -> u64 {
+pub(crate) fn trim(context: &Context<'_>, args: &[&[u8]]) -> u64 {
     let (key, options) = (args[0], &args[1..]);
     if !follows_references(options) {
         return 0;
@@ -56,14 +56,14 @@ pub fn trim(context: &Context<'_>, args: &[&[u8]]) -> u64 {
 }
 
 /// XDELEX and XACKDEL. The latter looks up its group again for each id.
-pub fn delete(context: &Context<'_>, args: &[&[u8]]) -> u64 {
+pub(crate) fn delete(context: &Context<'_>, args: &[&[u8]]) -> u64 {
     let stream = follows_references(&args[1..]).then(|| stream(context, args[0])).flatten();
     let per_id = stream.map_or(0, steps_per_entry) + steps_of_bytes(args[1].len()) / 8;
     per_id.saturating_mul(args.len() as u64 - 3)
 }
 
 /// XREADGROUP with CLAIM may rescan all pending entries for each occurrence of a key.
-pub fn claim(context: &Context<'_>, args: &[&[u8]]) -> u64 {
+pub(crate) fn claim(context: &Context<'_>, args: &[&[u8]]) -> u64 {
     if !args.iter().any(|arg| is_word(arg, "CLAIM")) {
         return 0;
     }
@@ -75,7 +75,7 @@ pub fn claim(context: &Context<'_>, args: &[&[u8]]) -> u64 {
 }
 
 /// XINFO counts the producers of a stream, and the consumers of its groups.
-pub fn info(context: &Context<'_>, args: &[&[u8]]) -> u64 {
+pub(crate) fn info(context: &Context<'_>, args: &[&[u8]]) -> u64 {
     let Some(stream) = args.get(1).and_then(|key| stream(context, key)) else { return 0 };
     if is_word(args[0], "GROUPS") {
         return stream.groups.values().map(|group| group.all_consumers().len() as u64 / 8).sum();

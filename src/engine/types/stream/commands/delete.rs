@@ -21,7 +21,7 @@ pub(super) enum References {
 }
 
 impl References {
-    pub fn parse(arg: &[u8]) -> Option<Self> {
+    pub(crate) fn parse(arg: &[u8]) -> Option<Self> {
         match () {
             () if is_word(arg, "KEEPREF") => Some(Self::Kept),
             () if is_word(arg, "DELREF") => Some(Self::Removed),

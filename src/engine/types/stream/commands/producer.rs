@@ -14,7 +14,7 @@ use crate::numbers::Millis;
 /// An entry's producer, and the name (idempotent id) that the producer gave it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Label<'a> {
-    pub producer: &'a [u8],
+    pub(crate) producer: &'a [u8],
     /// `None` if the name is derived from the fields.
     name: Option<&'a [u8]>,
 }
@@ -27,7 +27,7 @@ pub(super) const ID_GIVEN: CommandError =
 
 impl<'b> Label<'b> {
     /// Parses IDMP or IDMPAUTO at the start of `args`. Returns `None` if neither is there.
-    pub fn take<'a>(
+    pub(crate) fn take<'a>(
         label: &mut Option<Self>,
         args: &'a [&'b [u8]],
     ) -> Result<Option<&'a [&'b [u8]]>> {
@@ -49,7 +49,7 @@ impl<'b> Label<'b> {
     }
 
     /// The name of an entry with these fields. Their order does not matter.
-    pub fn name(&self, fields: &[&[u8]]) -> Vec<u8> {
+    pub(crate) fn name(&self, fields: &[&[u8]]) -> Vec<u8> {
         match self.name {
             Some(name) => name.to_vec(),
             None => content_hash(fields).to_vec(),
@@ -57,7 +57,7 @@ impl<'b> Label<'b> {
     }
 
     /// Looks up the entry that was already added under `name`, which comes from [`Label::name`].
-    pub fn find(
+    pub(crate) fn find(
         &self,
         producers: &mut Producers,
         name: &[u8],

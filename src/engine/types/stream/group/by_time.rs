@@ -27,7 +27,7 @@ impl Hash for ByTime {
 }
 
 impl ByTime {
-    pub fn insert(&mut self, id: StreamId, delivery: &Delivery) {
+    pub(crate) fn insert(&mut self, id: StreamId, delivery: &Delivery) {
         let key = (delivery.at_ms, id);
         if let Some(oldest) = self.0.as_mut().filter(|it| it.last() > Some(&key))
             && oldest.insert(key)
@@ -37,14 +37,14 @@ impl ByTime {
     }
 
     /// `pending_len` is the number of pending entries.
-    pub fn remove(&mut self, id: StreamId, delivery: &Delivery, pending_len: usize) {
+    pub(crate) fn remove(&mut self, id: StreamId, delivery: &Delivery, pending_len: usize) {
         self.0.take_if(|oldest| {
             oldest.remove(&(delivery.at_ms, id));
             oldest.is_empty() || oldest.len() > 2 * pending_len / INDEXED_SHARE
         });
     }
 
-    pub fn iter<'a>(&'a mut self, pending: &'a Pending) -> impl Iterator<Item = Key> {
+    pub(crate) fn iter<'a>(&'a mut self, pending: &'a Pending) -> impl Iterator<Item = Key> {
         let count = pending.len() / INDEXED_SHARE;
         if count >= INDEXED_MIN && self.0.as_ref().is_none_or(|it| it.len() < count / 2) {
             self.0.insert(Box::default()).extend(oldest_after(None, count, pending));

@@ -25,11 +25,11 @@ use crate::engine::types::containers::undo_log::UndoLog;
 use crate::numbers::Millis;
 
 /// The name of a consumer, shared by all entries that are pending for it.
-pub type Name = Arc<[u8]>;
+pub(crate) type Name = Arc<[u8]>;
 
 /// The cost of a pending entry: its id, time, count and name in the group's list (48), and its id
 /// in the consumer's list (16), in tree nodes that are three quarters full.
-pub const PENDING_BYTES: usize = 85;
+pub(crate) const PENDING_BYTES: usize = 85;
 
 /// The accounted size of a group, excluding its lists. It must be the same in all releases, because
 /// the total over all keys drives eviction.
@@ -43,10 +43,10 @@ const CONSUMER_BYTES: usize = 48;
 const NOBODY: &[u8] = b"";
 
 /// The delivery count of an entry that no consumer can process (XNACK FATAL).
-pub const DELIVERIES_MAX: u64 = i64::MAX as u64;
+pub(crate) const DELIVERIES_MAX: u64 = i64::MAX as u64;
 
 #[derive(Clone, Debug, Hash)]
-pub struct Group {
+pub(crate) struct Group {
     last_id: StreamId,
     entries_read: Option<u64>,
     pending: ChunkedMap<StreamId, Delivery>,
@@ -59,26 +59,26 @@ pub struct Group {
 
 /// The delivery of a pending entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Delivery {
-    pub consumer: Name,
-    pub at_ms: Millis,
+pub(crate) struct Delivery {
+    pub(crate) consumer: Name,
+    pub(crate) at_ms: Millis,
     /// The total number of times that the entry has been delivered.
-    pub count: u64,
+    pub(crate) count: u64,
 }
 
 impl Delivery {
     /// Whether a consumer has released the entry with XNACK.
-    pub fn is_released(&self) -> bool {
+    pub(crate) fn is_released(&self) -> bool {
         self.at_ms == 0 && *self.consumer == *NOBODY
     }
 }
 
 #[derive(Clone, Debug, Hash)]
-pub struct Consumer {
+pub(crate) struct Consumer {
     /// When the consumer last requested entries.
-    pub seen_ms: Millis,
+    pub(crate) seen_ms: Millis,
     /// When the consumer last received entries that need acknowledging.
-    pub active_ms: Option<Millis>,
+    pub(crate) active_ms: Option<Millis>,
     pending: PendingIds,
 }
 
@@ -113,12 +113,15 @@ impl Hash for PendingIds {
 }
 
 impl Consumer {
-    pub fn pending_len(&self) -> usize {
+    pub(crate) fn pending_len(&self) -> usize {
         self.pending.len()
     }
 
     /// The consumer's pending entries within an id range.
-    pub fn pending(&self, range: RangeInclusive<StreamId>) -> impl Iterator<Item = StreamId> {
+    pub(crate) fn pending(
+        &self,
+        range: RangeInclusive<StreamId>,
+    ) -> impl Iterator<Item = StreamId> {
         let ids = self.pending.0.as_ref().filter(|_| ordered(&range));
         ids.map(|ids| ids.range(range)).into_iter().flatten().map(|(id, ())| *id)
     }
@@ -154,13 +157,13 @@ fn ordered(range: &RangeInclusive<StreamId>) -> bool {
 
 impl Group {
     /// `entries_read` is the number of stream entries up to and including `last_id`, if known.
-    pub fn new(last_id: StreamId, entries_read: Option<u64>) -> Self {
+    pub(crate) fn new(last_id: StreamId, entries_read: Option<u64>) -> Self {
         let (pending, consumers, by_time, undo_log) = Default::default();
         Self { last_id, entries_read, pending, consumers, name_bytes: 0, by_time, undo_log }
     }
 
     /// The accounted size, which is the same on every node.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         GROUP_BYTES
             + self.name_bytes
             + self.consumers.len() * CONSUMER_BYTES
@@ -223,30 +226,30 @@ impl Group {
     }
 
     /// The last entry that was delivered to any consumer.
-    pub fn last_id(&self) -> StreamId {
+    pub(crate) fn last_id(&self) -> StreamId {
         self.last_id
     }
 
-    pub fn entries_read(&self) -> Option<u64> {
+    pub(crate) fn entries_read(&self) -> Option<u64> {
         self.entries_read
     }
 
     /// Moves the group's position forwards or backwards to `last_id`.
-    pub fn set_position(&mut self, last_id: StreamId, entries_read: Option<u64>) {
+    pub(crate) fn set_position(&mut self, last_id: StreamId, entries_read: Option<u64>) {
         let previous = (self.last_id, self.entries_read);
         self.undo_log.note(0, move |group| group.set_position(previous.0, previous.1));
         (self.last_id, self.entries_read) = (last_id, entries_read);
     }
 
     /// Advances the group to `id` if that is ahead, without changing the entries-read counter.
-    pub fn skip_to(&mut self, id: StreamId) {
+    pub(crate) fn skip_to(&mut self, id: StreamId) {
         self.set_position(self.last_id.max(id), self.entries_read);
     }
 
     /// Advances the group past the delivered entry `id`. If nothing ahead of the group was deleted,
     /// the entries-read counter is incremented. Otherwise it can be determined only at the ends of
     /// the stream.
-    pub fn advance(&mut self, log: &StreamLog, id: StreamId) {
+    pub(crate) fn advance(&mut self, log: &StreamLog, id: StreamId) {
         if id <= self.last_id {
             return;
         }
@@ -262,13 +265,13 @@ impl Group {
 
     /// Derives the entries-read counter from the stream's counters, for a group from a source that
     /// did not track it.
-    pub fn estimate_read(&mut self, log: &StreamLog) {
+    pub(crate) fn estimate_read(&mut self, log: &StreamLog) {
         self.set_position(self.last_id, entries_up_to(log, self.last_id));
     }
 
     /// The number of entries not yet delivered, if it can be determined. Explicitly set counters
     /// can make it negative.
-    pub fn lag(&self, log: &StreamLog) -> Option<i64> {
+    pub(crate) fn lag(&self, log: &StreamLog) -> Option<i64> {
         let Some(first_id) = log.first_id() else { return Some(0) };
         let left = |read: u64| log.entries_added().wrapping_sub(read) as i64;
         match self.entries_read {
@@ -281,12 +284,12 @@ impl Group {
         }
     }
 
-    pub fn pending_len(&self) -> usize {
+    pub(crate) fn pending_len(&self) -> usize {
         self.pending.len()
     }
 
     /// The pending entries of all consumers within an id range.
-    pub fn pending(
+    pub(crate) fn pending(
         &self,
         range: RangeInclusive<StreamId>,
     ) -> impl Iterator<Item = (StreamId, &Delivery)> {
@@ -294,46 +297,46 @@ impl Group {
         deliveries.into_iter().flatten().map(|(id, delivery)| (*id, delivery))
     }
 
-    pub fn delivery(&self, id: StreamId) -> Option<&Delivery> {
+    pub(crate) fn delivery(&self, id: StreamId) -> Option<&Delivery> {
         self.pending.get(&id)
     }
 
     /// The entries delivered at or before `at_ms`, oldest first. Released entries come before all
     /// others.
-    pub fn pending_since(&mut self, at_ms: Millis) -> impl Iterator<Item = StreamId> {
+    pub(crate) fn pending_since(&mut self, at_ms: Millis) -> impl Iterator<Item = StreamId> {
         self.by_time.iter(&self.pending).take_while(move |it| it.0 <= at_ms).map(|it| it.1)
     }
 
     /// The earliest delivery time after `at_ms` among the pending entries.
-    pub fn next_delivery(&mut self, at_ms: Millis) -> Option<Millis> {
+    pub(crate) fn next_delivery(&mut self, at_ms: Millis) -> Option<Millis> {
         self.by_time.iter(&self.pending).map(|it| it.0).find(|next_ms| *next_ms > at_ms)
     }
 
     /// The lowest and the highest id that are pending.
-    pub fn pending_bounds(&self) -> Option<(StreamId, StreamId)> {
+    pub(crate) fn pending_bounds(&self) -> Option<(StreamId, StreamId)> {
         let (first, _) = self.pending.first_key_value()?;
         let (last, _) = self.pending.last_key_value()?;
         Some((*first, *last))
     }
 
     /// All consumers, including `NOBODY`, sorted by name.
-    pub fn all_consumers(
+    pub(crate) fn all_consumers(
         &self,
     ) -> impl ExactSizeIterator<Item = (&Name, &Consumer)> + DoubleEndedIterator {
         self.consumers.iter()
     }
 
     /// The visible consumers, sorted by name.
-    pub fn consumers(&self) -> impl Iterator<Item = (&Name, &Consumer)> {
+    pub(crate) fn consumers(&self) -> impl Iterator<Item = (&Name, &Consumer)> {
         self.consumers.iter().filter(is_somebody)
     }
 
-    pub fn consumer(&self, name: &[u8]) -> Option<(&Name, &Consumer)> {
+    pub(crate) fn consumer(&self, name: &[u8]) -> Option<(&Name, &Consumer)> {
         self.consumers.get_key_value(name)
     }
 
     /// Adds a consumer. Does nothing and returns `None` if the name is taken.
-    pub fn add_consumer(
+    pub(crate) fn add_consumer(
         &mut self,
         name: &[u8],
         seen_ms: Millis,
@@ -352,7 +355,7 @@ impl Group {
 
     /// Updates the consumer's last-seen time, creating it if necessary. Also returns whether it was
     /// created.
-    pub fn see_consumer(&mut self, name: &[u8], now_ms: Millis) -> (Name, bool) {
+    pub(crate) fn see_consumer(&mut self, name: &[u8], now_ms: Millis) -> (Name, bool) {
         let Some((known, _)) = self.consumers.get_key_value(name) else {
             let added = self.add_consumer(name, now_ms, None);
             return (added.expect("invariant: it was not there"), true);
@@ -366,7 +369,7 @@ impl Group {
     }
 
     /// Records that the consumer has received entries that are now pending.
-    pub fn set_active(&mut self, name: &Name, now_ms: Millis) {
+    pub(crate) fn set_active(&mut self, name: &Name, now_ms: Millis) {
         self.note_consumer(name);
         if let Some(consumer) = self.consumers.get_mut(name) {
             consumer.active_ms = Some(now_ms);
@@ -374,7 +377,7 @@ impl Group {
     }
 
     /// Removes a consumer and its pending entries, and returns the number of those entries.
-    pub fn remove_consumer(&mut self, name: &[u8]) -> Option<usize> {
+    pub(crate) fn remove_consumer(&mut self, name: &[u8]) -> Option<usize> {
         self.consumer(name).filter(is_somebody)?;
         let pending = std::mem::take(&mut self.consumers.get_mut(name)?.pending);
         for id in pending.iter() {
@@ -422,7 +425,7 @@ impl Group {
 
     /// Makes an entry pending for a consumer, replacing any earlier delivery. Precondition: the
     /// consumer exists.
-    pub fn deliver(&mut self, id: StreamId, delivery: Delivery) {
+    pub(crate) fn deliver(&mut self, id: StreamId, delivery: Delivery) {
         self.note_delivery(id);
         let name = Arc::clone(&delivery.consumer);
         if let Some(previous) = self.pending.get(&id) {
@@ -439,7 +442,7 @@ impl Group {
     }
 
     /// Makes an entry pending for `NOBODY`, so that the next claim gets it.
-    pub fn release(&mut self, id: StreamId, count: u64) {
+    pub(crate) fn release(&mut self, id: StreamId, count: u64) {
         self.deliver_to_nobody(id, 0, count);
     }
 
@@ -461,7 +464,7 @@ impl Group {
     }
 
     /// The number of released entries, and the number of entries examined to count them.
-    pub fn count_released(&self) -> (usize, usize) {
+    pub(crate) fn count_released(&self) -> (usize, usize) {
         match self.consumer(NOBODY) {
             None => (0, 0),
             Some(found @ (_, nobody)) if !is_somebody(&found) => (nobody.pending_len(), 0),
@@ -473,7 +476,7 @@ impl Group {
     }
 
     /// Removes an entry from the pending lists. Returns false if it was not pending.
-    pub fn acknowledge(&mut self, id: StreamId) -> bool {
+    pub(crate) fn acknowledge(&mut self, id: StreamId) -> bool {
         self.note_delivery(id);
         let previous = self.pending.remove(&id);
         if let Some(previous) = &previous {

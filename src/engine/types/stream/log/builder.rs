@@ -19,18 +19,18 @@ pub(in crate::engine) struct Builder<'a> {
 }
 
 impl<'a> Builder<'a> {
-    pub fn new(log: &'a mut StreamLog) -> Self {
+    pub(crate) fn new(log: &'a mut StreamLog) -> Self {
         Self { log, is_in_run: false }
     }
 
     #[inline]
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.log.bytes()
     }
 
     /// Does nothing and returns false if the id is not the highest, or the entry is too large.
     #[inline(always)]
-    pub fn append(&mut self, id: StreamId, fields: &[Item<'_>]) -> bool {
+    pub(crate) fn append(&mut self, id: StreamId, fields: &[Item<'_>]) -> bool {
         if id <= self.log.last_id {
             return false;
         }

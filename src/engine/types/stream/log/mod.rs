@@ -52,7 +52,7 @@ const ENTRY_FOOTPRINT: usize = 8;
 const SPARE_SHARE: usize = 16;
 
 /// The maximum entry size, as in Redis, which also uses 32-bit offsets within a block.
-pub const ENTRY_BYTES_MAX: usize = 1 << 30;
+pub(crate) const ENTRY_BYTES_MAX: usize = 1 << 30;
 
 #[derive(Clone, Default)]
 pub struct StreamLog {
@@ -182,17 +182,17 @@ impl StreamLog {
     }
 
     /// The greatest id ever added, unless overridden by [`StreamLog::set_counters`].
-    pub fn last_id(&self) -> StreamId {
+    pub(crate) fn last_id(&self) -> StreamId {
         self.last_id
     }
 
     /// The id of the first live entry.
-    pub fn first_id(&self) -> Option<StreamId> {
+    pub(crate) fn first_id(&self) -> Option<StreamId> {
         self.blocks.front().map(|block| block.first().id)
     }
 
     /// The id of the last live entry.
-    pub fn last_entry_id(&self) -> Option<StreamId> {
+    pub(crate) fn last_entry_id(&self) -> Option<StreamId> {
         self.blocks.back().map(|block| block.last_id)
     }
 
@@ -205,24 +205,24 @@ impl StreamLog {
 
     /// How many blocks of `BLOCK_ENTRIES` the entries would fill. The actual number depends on past
     /// deletions and differs between nodes.
-    pub fn full_blocks(&self) -> usize {
+    pub(crate) fn full_blocks(&self) -> usize {
         self.len.div_ceil(BLOCK_ENTRIES)
     }
 
     /// How many entries were ever added.
-    pub fn entries_added(&self) -> u64 {
+    pub(crate) fn entries_added(&self) -> u64 {
         self.entries_added
     }
 
     /// The greatest id that was deleted individually. Trimming does not count.
-    pub fn max_deleted_id(&self) -> StreamId {
+    pub(crate) fn max_deleted_id(&self) -> StreamId {
         self.max_deleted_id
     }
 
     /// Sets the counters that cannot be derived from the entries. Does nothing and returns false if
     /// they are inconsistent: no entry may come after `last_id`.
     #[must_use]
-    pub fn set_counters(
+    pub(crate) fn set_counters(
         &mut self,
         last_id: StreamId,
         entries_added: u64,
@@ -387,14 +387,14 @@ impl StreamLog {
 
     /// Trims up to `limit` entries from the front, until `len` are left. Returns the number
     /// removed.
-    pub fn trim_to_len(&mut self, len: usize, limit: usize) -> usize {
+    pub(crate) fn trim_to_len(&mut self, len: usize, limit: usize) -> usize {
         let count = self.len.saturating_sub(len).min(limit);
         self.trim(count);
         count
     }
 
     /// Trims up to `limit` entries that precede `id`. Returns the number removed.
-    pub fn trim_before(&mut self, id: StreamId, limit: usize) -> usize {
+    pub(crate) fn trim_before(&mut self, id: StreamId, limit: usize) -> usize {
         let (index, entry) = self.seek(|other| other < id);
         // No block is empty, so `limit` blocks are enough to reach the limit.
         let mut count: usize = self.blocks.iter().take(index.min(limit)).map(|it| it.live()).sum();
@@ -632,12 +632,12 @@ impl SubAssign for Sizes {
 
 impl<'a> Entry<'a> {
     /// The total number of fields and values.
-    pub fn field_count(&self) -> usize {
+    pub(crate) fn field_count(&self) -> usize {
         self.count
     }
 
     /// Alternating fields and values.
-    pub fn fields(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+    pub(crate) fn fields(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
         let (mut common, mut packed) = (self.common, self.packed);
         (0..self.count).map(
             #[inline(always)]

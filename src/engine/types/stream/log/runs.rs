@@ -11,9 +11,9 @@ use crate::engine::types::containers::chunk::Chunk;
 /// The live entries of a [`Block`], all of which have its common fields.
 #[derive(Clone, Copy)]
 pub(in crate::engine) struct Run<'a> {
-    pub base: StreamId,
-    pub common: &'a [u8],
-    pub entries: &'a [u8],
+    pub(crate) base: StreamId,
+    pub(crate) common: &'a [u8],
+    pub(crate) entries: &'a [u8],
 }
 
 impl<'a> Entries<'a> {

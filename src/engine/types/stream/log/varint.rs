@@ -2,18 +2,18 @@
 //! with the high bit as continuation flag. A string follows its length.
 
 #[inline(always)]
-pub fn push_string(bytes: &mut Vec<u8>, string: &[u8]) {
+pub(crate) fn push_string(bytes: &mut Vec<u8>, string: &[u8]) {
     push_number(bytes, string.len() as u64);
     bytes.extend_from_slice(string);
 }
 
 #[inline]
-pub fn string_size(string: &[u8]) -> usize {
+pub(crate) fn string_size(string: &[u8]) -> usize {
     number_size(string.len() as u64) + string.len()
 }
 
 #[inline(always)]
-pub fn take_string<'a>(bytes: &mut &'a [u8]) -> &'a [u8] {
+pub(crate) fn take_string<'a>(bytes: &mut &'a [u8]) -> &'a [u8] {
     let len = take_number(bytes) as usize;
     let (string, rest) = bytes.split_at(len);
     *bytes = rest;
@@ -21,7 +21,7 @@ pub fn take_string<'a>(bytes: &mut &'a [u8]) -> &'a [u8] {
 }
 
 #[inline(always)]
-pub fn push_number(bytes: &mut Vec<u8>, mut number: u64) {
+pub(crate) fn push_number(bytes: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         bytes.push(number as u8 | 0x80);
         number >>= 7;
@@ -30,12 +30,12 @@ pub fn push_number(bytes: &mut Vec<u8>, mut number: u64) {
 }
 
 #[inline]
-pub fn number_size(number: u64) -> usize {
+pub(crate) fn number_size(number: u64) -> usize {
     if number < 0x80 { 1 } else { number.ilog2() as usize / 7 + 1 }
 }
 
 #[inline(always)]
-pub fn take_number(bytes: &mut &[u8]) -> u64 {
+pub(crate) fn take_number(bytes: &mut &[u8]) -> u64 {
     let mut next = || *bytes.split_off_first().expect("invariant: entries are whole");
     let mut byte = next();
     let (mut number, mut shift) = (u64::from(byte & 0x7f), 0);
@@ -48,7 +48,7 @@ pub fn take_number(bytes: &mut &[u8]) -> u64 {
 
 /// Like [`take_number`], for untrusted input. It accepts only what [`push_number`] writes.
 #[inline(always)]
-pub fn check_number(bytes: &mut &[u8]) -> Option<u64> {
+pub(crate) fn check_number(bytes: &mut &[u8]) -> Option<u64> {
     let first = *bytes.split_off_first()?;
     if first < 0x80 {
         return Some(first.into());
@@ -66,7 +66,7 @@ pub fn check_number(bytes: &mut &[u8]) -> Option<u64> {
 
 /// Skips a string of untrusted input.
 #[inline(always)]
-pub fn check_string(bytes: &mut &[u8]) -> Option<()> {
+pub(crate) fn check_string(bytes: &mut &[u8]) -> Option<()> {
     let len = check_number(bytes)?;
     bytes.split_off(..len as usize).map(drop)
 }

@@ -9,11 +9,11 @@ use crate::engine::types::string::Digits;
 use crate::engine::types::value::ValueRef;
 
 /// The cost of reading a string, which is cheaper than copying it.
-pub fn read(context: &Context<'_>, key: &[u8]) -> u64 {
+pub(crate) fn read(context: &Context<'_>, key: &[u8]) -> u64 {
     steps_of_bytes(measure(context, key).1) / 4
 }
 
-pub fn comparison(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
+pub(crate) fn comparison(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
     let is_of_digest = |arg: &&[u8]| is_word(arg, "IFDEQ") || is_word(arg, "IFDNE");
     if arguments[1..].iter().any(is_of_digest) { read(context, arguments[0]) } else { 0 }
 }
@@ -27,15 +27,15 @@ fn growth(context: &Context<'_>, key: &[u8], offset: usize) -> u64 {
     }
 }
 
-pub fn setrange(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
+pub(crate) fn setrange(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
     growth(context, arguments[0], size(arguments[1]))
 }
 
-pub fn setbit(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
+pub(crate) fn setbit(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
     growth(context, arguments[0], size(arguments[1]) / 8)
 }
 
-pub fn bitfield(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
+pub(crate) fn bitfield(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
     let writes =
         arguments.windows(3).filter(|it| is_word(it[0], "SET") || is_word(it[0], "INCRBY"));
     let offsets = writes.map(|it| match it[2].strip_prefix(b"#") {
@@ -45,7 +45,7 @@ pub fn bitfield(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
     growth(context, arguments[0], offsets.max().unwrap_or(0))
 }
 
-pub fn bitop(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
+pub(crate) fn bitop(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
     let lens = || arguments[2..].iter().map(|key| measure(context, key).1);
     let longest = lens().max().unwrap_or(0);
     // AND clears the part of the result beyond the end of a shorter source.
@@ -65,7 +65,7 @@ fn float(text: &[u8]) -> u64 {
 }
 
 /// The increment is the last argument. For a hash, the field precedes it.
-pub fn floats(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
+pub(crate) fn floats(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
     let of_old = match value(context, arguments[0]) {
         Some(ValueRef::String(string)) => float(string.head(&mut Digits::default())),
         Some(ValueRef::Hash(hash)) => hash.get(arguments[1]).map_or(0, float),
@@ -74,14 +74,14 @@ pub fn floats(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
     15 + of_old + float(arguments[arguments.len() - 1])
 }
 
-pub fn increx(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
+pub(crate) fn increx(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
     if !arguments[1..].iter().any(|arg| is_word(arg, "BYFLOAT")) {
         return 0;
     }
     floats(context, arguments) + sum(arguments[1..].iter().map(|arg| float(arg)))
 }
 
-pub fn lcs(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
+pub(crate) fn lcs(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
     let (a, b) = (measure(context, arguments[0]).1, measure(context, arguments[1]).1);
     // The command rejects a larger table, but only after copying the strings.
     let cells = (a + 1).saturating_mul(b + 1).min(VALUE_LEN_MAX / 4);

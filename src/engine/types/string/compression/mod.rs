@@ -59,27 +59,27 @@ pub(crate) struct Dictionary {
 
 impl Dictionary {
     /// Returns `None` if it is damaged or too long. It may be empty.
-    pub fn new(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn new(bytes: &[u8]) -> Option<Self> {
         let decoder = (bytes.len() <= DICTIONARY_BYTES_MAX).then(|| Decoder::new(bytes))??;
         Some(Self { bytes: bytes.into(), decoder, id: xxh3_64(bytes) >> 1 })
     }
 
-    pub fn bytes(&self) -> &[u8] {
+    pub(crate) fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
     /// A hash of the content, which fits into a signed integer.
-    pub fn id(&self) -> u64 {
+    pub(crate) fn id(&self) -> u64 {
         self.id
     }
 
     /// Whether a larger sample would have given a larger dictionary.
-    pub fn is_short(&self) -> bool {
+    pub(crate) fn is_short(&self) -> bool {
         self.bytes.len() < DICTIONARY_BYTES_MAX / 2
     }
 
     /// Includes the decoder's copy. It is replicated, so it must not depend on zstd's version.
-    pub fn footprint(&self) -> usize {
+    pub(crate) fn footprint(&self) -> usize {
         let of_tables = if self.bytes.is_empty() { 0 } else { TABLE_BYTES };
         64 + 2 * allocated(self.bytes.len()) + of_tables
     }
@@ -93,7 +93,7 @@ pub(in crate::engine) struct Compressed {
 
 impl Compressed {
     /// Returns `None` unless `frame` is exactly one frame, and decodes to `plain`.
-    pub fn of_frame(
+    pub(crate) fn of_frame(
         frame: &[u8],
         plain: &[u8],
         (slot, dictionary): (usize, &Arc<Dictionary>),
@@ -114,7 +114,10 @@ impl Compressed {
     }
 
     /// Validates the stored bytes of another node.
-    pub fn of_stored(stored: &[u8], dictionaries: &[Option<Arc<Dictionary>>; 2]) -> Option<Self> {
+    pub(crate) fn of_stored(
+        stored: &[u8],
+        dictionaries: &[Option<Arc<Dictionary>>; 2],
+    ) -> Option<Self> {
         let dictionary = dictionaries[slot_of(stored.get(..HEADER_BYTES)?)].as_ref()?;
         let view = CompressedRef { stored, dictionary };
         let (len, frame_len) = (view.len(), codec::frame_len(&stored[HEADER_BYTES..])?);
@@ -125,7 +128,7 @@ impl Compressed {
     }
 
     #[inline]
-    pub fn view(&self) -> CompressedRef<'_> {
+    pub(crate) fn view(&self) -> CompressedRef<'_> {
         CompressedRef { stored: &self.stored, dictionary: &self.dictionary }
     }
 }
@@ -139,32 +142,32 @@ pub(in crate::engine) fn slot_of(stored: &[u8]) -> usize {
 /// Invariant: `stored` is valid, and belongs to `dictionary`.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::engine) struct CompressedRef<'a> {
-    pub stored: &'a [u8],
-    pub dictionary: &'a Arc<Dictionary>,
+    pub(crate) stored: &'a [u8],
+    pub(crate) dictionary: &'a Arc<Dictionary>,
 }
 
 impl CompressedRef<'_> {
     /// The plain length.
     #[inline]
-    pub fn len(self) -> usize {
+    pub(crate) fn len(self) -> usize {
         let &[low, middle, high, ..] = self.stored else { return 0 };
         u32::from_le_bytes([low, middle, high, 0]) as usize % (1 << SLOT_SHIFT)
     }
 
     #[inline]
-    pub fn slot(self) -> usize {
+    pub(crate) fn slot(self) -> usize {
         slot_of(self.stored)
     }
 
     #[inline(never)]
-    pub fn decode(self, out: &mut Vec<u8>) -> &[u8] {
+    pub(crate) fn decode(self, out: &mut Vec<u8>) -> &[u8] {
         assert!(self.try_decode(out), "invariant: a frame is decoded before it is stored");
         out
     }
 
     /// Like [`Self::decode`], for a client's read, which may soon be repeated.
     #[inline]
-    pub fn read(self, read: impl FnOnce(&[u8])) {
+    pub(crate) fn read(self, read: impl FnOnce(&[u8])) {
         let decode = || {
             let mut plain = Vec::new();
             self.decode(&mut plain);
@@ -182,13 +185,13 @@ impl CompressedRef<'_> {
     }
 
     #[cold]
-    pub fn to_owned(self) -> Compressed {
+    pub(crate) fn to_owned(self) -> Compressed {
         Compressed { stored: self.stored.into(), dictionary: Arc::clone(self.dictionary) }
     }
 
     /// The heap memory of the owned form.
     #[inline]
-    pub fn footprint(self) -> usize {
+    pub(crate) fn footprint(self) -> usize {
         allocated(size_of::<Compressed>()) + allocated(self.stored.len())
     }
 }

@@ -9,7 +9,7 @@ use crate::engine::types::value::ValueRef;
 use crate::sys::counting::take_largest;
 
 /// About 300 bytes of JSON, which shrink well only with a dictionary.
-pub fn session(number: usize) -> Vec<u8> {
+pub(crate) fn session(number: usize) -> Vec<u8> {
     let mut random = Random::new(number as u64 + 1);
     let text = format!(
         r#"{{"cookie":{{"originalMaxAge":86400000,"secure":true,"httpOnly":true,"path":"/",
@@ -22,18 +22,18 @@ pub fn session(number: usize) -> Vec<u8> {
     text.into_bytes()
 }
 
-pub fn noise(seed: usize, len: usize) -> Vec<u8> {
+pub(crate) fn noise(seed: usize, len: usize) -> Vec<u8> {
     let mut random = Random::new(seed as u64 + 1);
     (0..len).map(|_| (random.next() >> 32) as u8).collect()
 }
 
-pub fn frame_of(dictionary: &[u8], plain: &[u8]) -> Vec<u8> {
+pub(crate) fn frame_of(dictionary: &[u8], plain: &[u8]) -> Vec<u8> {
     Encoder::new(dictionary).unwrap().encode(plain).unwrap().to_vec()
 }
 
 /// Compresses every string of a database that was not changed in place, however short it is. If the
 /// database has no dictionary, it gets one. Returns how many it has compressed.
-pub fn compress_all(engine: &mut Engine, database: u8) -> usize {
+pub(crate) fn compress_all(engine: &mut Engine, database: u8) -> usize {
     let strings = engine.keyspace.entries(database).filter_map(|entry| match entry.value {
         ValueRef::String(string) => Some((entry.key.to_vec(), string.to_vec())),
         _ => None,
@@ -52,11 +52,11 @@ pub fn compress_all(engine: &mut Engine, database: u8) -> usize {
     strings.iter().filter(|it| compress(it)).count()
 }
 
-pub fn set(engine: &mut Engine, key: &str, value: &[u8]) {
+pub(crate) fn set(engine: &mut Engine, key: &str, value: &[u8]) {
     assert_eq!(run_words(engine, Resp2, &[b"SET", key.as_bytes(), value]), b"+OK\r\n");
 }
 
-pub fn trained() -> Vec<u8> {
+pub(crate) fn trained() -> Vec<u8> {
     let samples = Vec::from_iter((0..300).map(session));
     train(&Vec::from_iter(samples.iter().map(Vec::as_slice)))
 }

@@ -28,7 +28,7 @@ const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
      PUBSUB and CLIENT LIST then cover one node. With '--cluster-enabled no', those cover all \
      nodes, but cluster clients fail, and such applications may not find their keys"
 )]
-pub struct ClusterUse {
+pub(crate) struct ClusterUse {
     address: String,
     evidence: String,
 }

@@ -25,7 +25,7 @@ const REQUEST: [&str; 2] = ["RAFT.CLUSTER", "USERS"];
      as the others, or change the cluster first: run '{command}' on a running node, or ACL LOAD on \
      one that has this node's ACL file (on shards: through 'mayfly shard apply')"
 )]
-pub struct Edit {
+pub(crate) struct Edit {
     what: &'static str,
     user: String,
     command: String,
@@ -47,7 +47,7 @@ enum DefaultUser {
 }
 
 impl Configured {
-    pub fn new(settings: &Settings, lines: &UserLines) -> Option<Self> {
+    pub(crate) fn new(settings: &Settings, lines: &UserLines) -> Option<Self> {
         let text = |name| settings.get(name).unwrap_or_default();
         let seed = seed(lines, text);
         let default_user = match () {
@@ -61,7 +61,7 @@ impl Configured {
 
     /// The edit that the member at `address` shows, if all other members that can tell show one
     /// too. The process at `own` does not count, since this one replaces it.
-    pub fn ignored_edit(
+    pub(crate) fn ignored_edit(
         &self,
         address: &str,
         own: &str,

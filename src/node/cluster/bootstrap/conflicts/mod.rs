@@ -22,7 +22,7 @@ use crate::node::shared::contact::{Credentials, Unreachable, contact};
 
 /// The parts of a node's configuration that can conflict with a cluster.
 #[derive(Clone, Debug)]
-pub struct Candidate {
+pub(crate) struct Candidate {
     requires_password: bool,
     /// Protected mode would refuse remote clients, and nobody has asked for that.
     is_protected_by_default: bool,
@@ -34,7 +34,7 @@ pub struct Candidate {
 
 /// Why a node must not join a cluster. The text says what to do, on one line.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Conflict {
+pub(crate) enum Conflict {
     #[error(transparent)]
     Level(OldCluster),
     #[error("{OpenCluster}")]
@@ -56,7 +56,7 @@ pub enum Conflict {
 }
 
 impl Candidate {
-    pub fn new(settings: &Settings, users: &UserLines) -> Self {
+    pub(crate) fn new(settings: &Settings, users: &UserLines) -> Self {
         Self {
             requires_password: settings.requires_password(users),
             is_protected_by_default: settings.configured("protected-mode").is_none()
@@ -73,7 +73,7 @@ impl Candidate {
 
     /// Asks the node at `address`. One that has no cluster or rejects the credentials shows no
     /// conflict, and does not admit this node either. `own` is this node's address.
-    pub fn find_conflict(
+    pub(crate) fn find_conflict(
         &self,
         address: &str,
         own: &str,

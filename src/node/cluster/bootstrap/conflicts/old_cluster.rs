@@ -32,7 +32,7 @@ type Infos = BTreeMap<String, Info>;
     lowest = Level::LOWEST,
     release = Level::LOWEST_RELEASE
 )]
-pub struct OldCluster {
+pub(crate) struct OldCluster {
     address: String,
     level: u64,
     /// That node supports the lowest level.

@@ -26,7 +26,7 @@ const CLAIMED: &str = "ERR a running cluster lists this node as a member; see IN
 
 /// What a node does first, according to its options.
 #[derive(Debug)]
-pub enum Startup {
+pub(crate) enum Startup {
     Search(Goal),
     Join(Vec<String>, JoinPlan),
     /// Creates a cluster immediately, unless this node may be replacing a member of one.
@@ -34,7 +34,7 @@ pub enum Startup {
 }
 
 impl Startup {
-    pub fn of(start: &Start, settings: &SharedSettings) -> Self {
+    pub(crate) fn of(start: &Start, settings: &SharedSettings) -> Self {
         let texts = |addresses: &[HostPort]| addresses.iter().map(ToString::to_string).collect();
         match start {
             Start::Uninitialised => Self::Search(Goal::Alone(Alone::Waits)),
@@ -59,7 +59,7 @@ impl Startup {
 }
 
 #[derive(Debug)]
-pub enum Event {
+pub(crate) enum Event {
     Start(Startup),
     /// RAFT.CLUSTER INIT `[id]` `[NOW]`.
     Init {
@@ -90,7 +90,7 @@ pub enum Event {
 }
 
 #[derive(Debug)]
-pub enum Decision {
+pub(crate) enum Decision {
     /// Report this to the node's state, and publish whether the node only waits for others.
     Publish { event: NodeEvent, waits_for_others: bool },
     /// Start a search, which must end when `news` is disconnected.
@@ -113,7 +113,7 @@ pub enum Decision {
     Exit(JoinError),
 }
 
-pub struct Bootstrap {
+pub(crate) struct Bootstrap {
     boot: Boot,
     is_observer: bool,
     /// A cluster that this node creates is to be a shard.
@@ -158,14 +158,14 @@ impl PendingInit {
 }
 
 impl Bootstrap {
-    pub fn new(shared: &Shared) -> Self {
+    pub(crate) fn new(shared: &Shared) -> Self {
         let is_shard = shared.bus.options.is_some();
         let Shared { boot, observer: is_observer, may_succeed, .. } = *shared;
         Self { boot, is_observer, is_shard, may_succeed, state: State::Starting }
     }
 
     /// The result of the latest round of the search, unless a join or a cluster has replaced it.
-    pub fn last_round(&self) -> Option<&Listed> {
+    pub(crate) fn last_round(&self) -> Option<&Listed> {
         match &self.state {
             State::Searching { last_round, .. } => Some(last_round),
             State::Stopped { last_round } => last_round.as_ref(),
@@ -174,7 +174,7 @@ impl Bootstrap {
     }
 
     /// Advances the machine. The decisions must be carried out in order.
-    pub fn on(&mut self, event: Event) -> Vec<Decision> {
+    pub(crate) fn on(&mut self, event: Event) -> Vec<Decision> {
         match (event, &self.state) {
             (Event::Start(startup), State::Starting) => self.start(startup),
             (Event::Init { admin, .. }, State::Member) => {

@@ -41,7 +41,7 @@ const REFUSED_PAUSE_MS_MAX: Millis = 120_000;
 const EXHAUSTED_WINDOW_BYTES: usize = 2 * SNAPSHOT_PIECE_BYTES;
 
 #[derive(Default)]
-pub struct OutgoingSnapshots {
+pub(crate) struct OutgoingSnapshots {
     /// Members that need a snapshot and are not being sent one yet.
     wanted: Vec<MemberId>,
     round: Option<Round>,
@@ -60,17 +60,17 @@ pub struct OutgoingSnapshots {
     pub(crate) is_exhausted: bool,
     /// The index of a periodic snapshot. Within its budget, the log keeps the entries after it.
     pub(crate) kept_index: Option<Index>,
-    pub created: u64,
-    pub newest: Option<Newest>,
+    pub(crate) created: u64,
+    pub(crate) newest: Option<Newest>,
 }
 
 /// The newest snapshot that a member has read to its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Newest {
-    pub last_index: Index,
-    pub bytes: u64,
+pub(crate) struct Newest {
+    pub(crate) last_index: Index,
+    pub(crate) bytes: u64,
     /// The time from the start of the snapshot until a member had read it.
-    pub made_in_ms: Millis,
+    pub(crate) made_in_ms: Millis,
 }
 
 enum Round {
@@ -116,24 +116,24 @@ struct Refusal {
 /// A member that is receiving a snapshot, or catching up after one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Delivery {
-    pub peer: MemberId,
-    pub round: u64,
+    pub(crate) peer: MemberId,
+    pub(crate) round: u64,
     /// The log retains the entries after this index.
-    pub after: Index,
+    pub(crate) after: Index,
     /// The bytes of the snapshot that it has read, and an estimate of the rest.
-    pub read: usize,
-    pub left: usize,
+    pub(crate) read: usize,
+    pub(crate) left: usize,
 }
 
 impl OutgoingSnapshots {
     /// Adds a member that needs a new snapshot. Any earlier transfer to it is useless and ends.
-    pub fn want(&mut self, peer: MemberId) {
+    pub(crate) fn want(&mut self, peer: MemberId) {
         self.forget(peer);
         self.wanted.push(peer);
     }
 
     /// Cancels everything that is pending for `peer`.
-    pub fn forget(&mut self, peer: MemberId) {
+    pub(crate) fn forget(&mut self, peer: MemberId) {
         self.wanted.retain(|wanted| *wanted != peer);
         self.catching_up.retain(|catching_up| catching_up.peer != peer);
         match &mut self.round {
@@ -145,7 +145,7 @@ impl OutgoingSnapshots {
     }
 
     /// Cancels everything, because this node is no longer the leader.
-    pub fn forget_all(&mut self) {
+    pub(crate) fn forget_all(&mut self) {
         self.wanted.clear();
         self.catching_up.clear();
         self.given_up = 0;
@@ -153,18 +153,18 @@ impl OutgoingSnapshots {
     }
 
     /// Whether a snapshot is being built or sent.
-    pub fn is_busy(&self) -> bool {
+    pub(crate) fn is_busy(&self) -> bool {
         self.round.is_some()
     }
 
     /// Whether log entries are still retained for a snapshot's receivers.
-    pub fn is_waited_for(&self) -> bool {
+    pub(crate) fn is_waited_for(&self) -> bool {
         self.round.is_some() || !self.catching_up.is_empty()
     }
 
     /// Whether the apply role is still starting a snapshot. Until it has, the entries to retain are
     /// unknown.
-    pub fn is_beginning(&self) -> bool {
+    pub(crate) fn is_beginning(&self) -> bool {
         matches!(self.round, Some(Round::Beginning(_)))
     }
 
@@ -177,7 +177,7 @@ impl OutgoingSnapshots {
     ///
     /// `is_there` says whether a member is connected and has responded recently. No snapshot is
     /// built for a member that cannot receive it.
-    pub fn begin_if_wanted(
+    pub(crate) fn begin_if_wanted(
         &mut self,
         raft: &Raft,
         now_ms: Millis,
@@ -208,7 +208,7 @@ impl OutgoingSnapshots {
     }
 
     /// The next instruction for the apply role, and the number of its round.
-    pub fn next_order(&mut self) -> Option<(u64, MakingOrder)> {
+    pub(crate) fn next_order(&mut self) -> Option<(u64, MakingOrder)> {
         let window = if self.is_exhausted { EXHAUSTED_WINDOW_BYTES } else { SNAPSHOT_WINDOW_BYTES };
         if let Some(Round::Sending(sending)) = &mut self.round
             && let Some(bytes) = sending.grant(window)
@@ -225,7 +225,7 @@ impl OutgoingSnapshots {
 
     /// Handles the apply role's report that a snapshot has started. `state` is the consensus state
     /// at its last index; `None` if this node no longer leads or has compacted that entry.
-    pub fn begun(&mut self, number: u64, state: Option<SnapshotState>, now_ms: Millis) {
+    pub(crate) fn begun(&mut self, number: u64, state: Option<SnapshotState>, now_ms: Millis) {
         if !self.is_current(number) {
             return;
         }
@@ -259,7 +259,7 @@ impl OutgoingSnapshots {
     }
 
     /// Adds chunks that the apply role has built for a round.
-    pub fn made(
+    pub(crate) fn made(
         &mut self,
         number: u64,
         chunks: Vec<Payload>,
@@ -278,7 +278,7 @@ impl OutgoingSnapshots {
 
     /// Ends a round that the apply role has aborted; returns the members that have received part of
     /// it.
-    pub fn give_up(&mut self, number: u64, now_ms: Millis) -> Vec<MemberId> {
+    pub(crate) fn give_up(&mut self, number: u64, now_ms: Millis) -> Vec<MemberId> {
         if !self.is_current(number) {
             return Vec::new();
         }
@@ -293,7 +293,11 @@ impl OutgoingSnapshots {
     }
 
     /// The next chunk for which a receiver has room in its window; `None` if there is none.
-    pub fn next_message(&mut self, from: MemberId, now_ms: Millis) -> Option<SnapshotMessage> {
+    pub(crate) fn next_message(
+        &mut self,
+        from: MemberId,
+        now_ms: Millis,
+    ) -> Option<SnapshotMessage> {
         let Some(Round::Sending(sending)) = &mut self.round else { return None };
         let Sending { last_index, chunks, first, receivers, .. } = sending;
         let (receiver, payload) = receivers.iter_mut().find_map(|receiver| {
@@ -307,7 +311,13 @@ impl OutgoingSnapshots {
     }
 
     /// `peer` has read `chunks` chunks of the snapshot up to `last_index`.
-    pub fn on_read(&mut self, peer: MemberId, last_index: Index, chunks: u64, now_ms: Millis) {
+    pub(crate) fn on_read(
+        &mut self,
+        peer: MemberId,
+        last_index: Index,
+        chunks: u64,
+        now_ms: Millis,
+    ) {
         let Some(Round::Sending(sending)) = &mut self.round else { return };
         if sending.last_index != last_index {
             return;
@@ -340,7 +350,7 @@ impl OutgoingSnapshots {
     }
 
     /// Handles a refusal; returns whether `peer` was being sent that snapshot.
-    pub fn on_refused(&mut self, peer: MemberId, last_index: Index) -> bool {
+    pub(crate) fn on_refused(&mut self, peer: MemberId, last_index: Index) -> bool {
         let Some(Round::Sending(sending)) = &mut self.round else { return false };
         let before = sending.receivers.len();
         if sending.last_index == last_index {
@@ -411,7 +421,7 @@ impl OutgoingSnapshots {
     }
 
     /// Removes the receivers that have read nothing for too long, and returns them.
-    pub fn take_stalled(&mut self, now_ms: Millis) -> Vec<MemberId> {
+    pub(crate) fn take_stalled(&mut self, now_ms: Millis) -> Vec<MemberId> {
         let Some(Round::Sending(sending)) = &mut self.round else { return Vec::new() };
         let is_stalled = |it: &Receiver| {
             it.read < it.sent && now_ms.saturating_sub(it.progress_ms) > SNAPSHOT_STALL_MS

@@ -23,29 +23,29 @@ use crate::sys;
 
 /// A MIGRATE command and its progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Migration {
-    pub target: Target,
-    pub keys: Vec<Vec<u8>>,
+pub(crate) struct Migration {
+    pub(crate) target: Target,
+    pub(crate) keys: Vec<Vec<u8>>,
     /// COPY: the keys stay here too.
-    pub copies: bool,
+    pub(crate) copies: bool,
     /// REPLACE: existing keys on the target are overwritten.
-    pub replaces: bool,
-    pub stage: Stage,
+    pub(crate) replaces: bool,
+    pub(crate) stage: Stage,
 }
 
 /// The destination server, as given by the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Target {
-    pub host: String,
-    pub port: String,
-    pub credentials: Credentials,
-    pub database: i64,
+pub(crate) struct Target {
+    pub(crate) host: String,
+    pub(crate) port: String,
+    pub(crate) credentials: Credentials,
+    pub(crate) database: i64,
     /// The timeout for connecting and for each reply.
-    pub timeout: Duration,
+    pub(crate) timeout: Duration,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Stage {
+pub(crate) enum Stage {
     /// The engine reads the values.
     Reading,
     /// A thread sends the values.
@@ -57,13 +57,13 @@ pub enum Stage {
 
 /// A key to be sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Dumped {
-    pub key: Vec<u8>,
+pub(crate) struct Dumped {
+    pub(crate) key: Vec<u8>,
     /// The version of the entry, in decimal digits.
-    pub version: Vec<u8>,
+    pub(crate) version: Vec<u8>,
     /// The time to live; 0 if the key does not expire.
-    pub ttl_ms: u64,
-    pub payload: Vec<u8>,
+    pub(crate) ttl_ms: u64,
+    pub(crate) payload: Vec<u8>,
 }
 
 impl Sent {
@@ -80,7 +80,7 @@ impl Sent {
 const UNANSWERED_MAX: usize = 64;
 
 /// Parses the keys that the engine has read. Precondition: `reply` is the reply to RAFT.DUMP.
-pub fn dumped(reply: &[u8]) -> Vec<Dumped> {
+pub(crate) fn dumped(reply: &[u8]) -> Vec<Dumped> {
     let limits = Limits {
         words_max: i64::MAX,
         bulk_bytes_max: i64::MAX,
@@ -107,7 +107,7 @@ pub fn dumped(reply: &[u8]) -> Vec<Dumped> {
 ///
 /// # Errors
 /// Fails if the thread cannot be started.
-pub fn start(
+pub(crate) fn start(
     target: Target,
     replaces: bool,
     values: Vec<Dumped>,

@@ -16,7 +16,7 @@ use crate::node::shared::status::state::NodeState;
 use crate::numbers::MemberId;
 use crate::raft::RoleKind;
 
-pub fn write(out: &mut Exposition, reports: &Reports<'_>, info: &Sections) {
+pub(crate) fn write(out: &mut Exposition, reports: &Reports<'_>, info: &Sections) {
     let Reports { source, raft, engine, .. } = reports;
     let (shared, sampling) = (&source.shared, source.sampling());
     let identity = [

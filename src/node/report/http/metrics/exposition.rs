@@ -2,10 +2,10 @@
 
 use std::fmt::{Display, Write};
 
-pub type Labels<'a> = [(&'a str, &'a str)];
+pub(crate) type Labels<'a> = [(&'a str, &'a str)];
 
-pub struct Exposition {
-    pub text: String,
+pub(crate) struct Exposition {
+    pub(crate) text: String,
     /// The name of the family that is being written.
     name: &'static str,
     /// The label `shard` of all samples.
@@ -13,32 +13,32 @@ pub struct Exposition {
 }
 
 impl Exposition {
-    pub fn new(shard: Option<String>) -> Self {
+    pub(crate) fn new(shard: Option<String>) -> Self {
         Self { text: String::new(), name: "", shard }
     }
 
     /// Begins a counter if the name ends with `_total`, and a gauge otherwise.
-    pub fn family(&mut self, name: &'static str, help: &str) -> &mut Self {
+    pub(crate) fn family(&mut self, name: &'static str, help: &str) -> &mut Self {
         self.family_of(if name.ends_with("_total") { "counter" } else { "gauge" }, name, help)
     }
 
-    pub fn family_of(&mut self, kind: &str, name: &'static str, help: &str) -> &mut Self {
+    pub(crate) fn family_of(&mut self, kind: &str, name: &'static str, help: &str) -> &mut Self {
         self.text.extend(["# HELP ", name, " ", help, "\n# TYPE ", name, " ", kind, "\n"]);
         self.name = name;
         self
     }
 
     /// The only sample of the family.
-    pub fn value(&mut self, value: impl Display) {
+    pub(crate) fn value(&mut self, value: impl Display) {
         self.part("", &[], &value);
     }
 
-    pub fn sample(&mut self, labels: &Labels<'_>, value: impl Display) {
+    pub(crate) fn sample(&mut self, labels: &Labels<'_>, value: impl Display) {
         self.part("", labels, &value);
     }
 
     /// A sample whose name has a suffix, such as `_sum`.
-    pub fn part(&mut self, suffix: &str, labels: &Labels<'_>, value: &dyn Display) {
+    pub(crate) fn part(&mut self, suffix: &str, labels: &Labels<'_>, value: &dyn Display) {
         self.text.extend([self.name, suffix]);
         let shard = self.shard.as_deref().map(|shard| ("shard", shard));
         for (position, (name, value)) in labels.iter().chain(&shard).enumerate() {

@@ -4,10 +4,10 @@ use super::exposition::Exposition;
 use crate::node::report::info::{Sections, Value};
 
 /// The INFO field, the metric name and the HELP text.
-pub type Field = (&'static str, &'static str, &'static str);
+pub(crate) type Field = (&'static str, &'static str, &'static str);
 
 #[rustfmt::skip]
-pub static FIELDS: &[Field] = &[
+pub(crate) static FIELDS: &[Field] = &[
     ("uptime_in_seconds", "redis_uptime_in_seconds", "Time since the process started."),
     ("process_id", "redis_process_id", "Process id."),
     ("connected_clients", "redis_connected_clients", "Clients connected to this node."),
@@ -114,7 +114,7 @@ pub static FIELDS: &[Field] = &[
     ("raft_majority_losses_survived", "mayfly_majority_losses_survived_total", "Automatic recoveries from the loss of a majority (on-majority-loss)."),
 ];
 
-pub fn write(out: &mut Exposition, info: &Sections, fields: &[Field]) {
+pub(crate) fn write(out: &mut Exposition, info: &Sections, fields: &[Field]) {
     for (field, name, help) in fields {
         // `master_link_status` is reported only by a node that has a master.
         if let Some(number) = info.get(field).and_then(Value::as_number) {

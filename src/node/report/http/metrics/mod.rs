@@ -18,7 +18,7 @@ use crate::engine::base::pools::Pool;
 use crate::engine::keyspace::DatabaseStats;
 use crate::node::report::info::{Sections, Value};
 
-pub fn text(reports: &Reports<'_>) -> String {
+pub(crate) fn text(reports: &Reports<'_>) -> String {
     let info = reports.info(&["default"]);
     let mut out = Exposition::new(shards::label(&info));
     redis::write(&mut out, reports, &info);

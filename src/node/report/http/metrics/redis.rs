@@ -17,7 +17,7 @@ const BOUNDS: [u64; 21] = [
     270_532, 541_065, 1_082_130,
 ];
 
-pub fn write(out: &mut Exposition, reports: &Reports<'_>, info: &Sections) {
+pub(crate) fn write(out: &mut Exposition, reports: &Reports<'_>, info: &Sections) {
     let shared = &reports.source.shared;
     out.family("redis_up", "1 if the node responded in time. If 0, other metrics may be stale.")
         .value(u8::from(reports.is_fresh));

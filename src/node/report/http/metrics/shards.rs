@@ -26,13 +26,13 @@ static FIELDS: &[Field] = &[
 
 /// The value of the label `shard`. A node that is still joining counts as part of the shard in its
 /// options, or the alert rules would take it for a cluster of its own.
-pub fn label(info: &Sections) -> Option<String> {
+pub(crate) fn label(info: &Sections) -> Option<String> {
     let is_joining = info.get("raft_state").is_some_and(|state| state.to_string() == "joining");
     let option = info.get("shard_option").filter(|_| is_joining);
     info.get("shard_name").or(option).map(Value::to_string)
 }
 
-pub fn write(out: &mut Exposition, info: &Sections) {
+pub(crate) fn write(out: &mut Exposition, info: &Sections) {
     let Some(own) = info.get("shard_name") else { return };
     fields::write(out, info, FIELDS);
     let text = |record: &Value, name| record.part(name).map(Value::to_string).unwrap_or_default();

@@ -24,9 +24,9 @@ const NAMED_KEYS: usize = 16;
 const CONTEXT_BYTES: usize = 1 << 20;
 
 pub(super) struct Job {
-    pub database: u8,
-    pub task: Task,
-    pub values: Gathered,
+    pub(crate) database: u8,
+    pub(crate) task: Task,
+    pub(crate) values: Gathered,
 }
 
 pub(super) enum Task {
@@ -40,16 +40,16 @@ pub(super) enum Task {
 
 #[derive(Default)]
 pub(super) struct Outcome {
-    pub command: Option<Batch>,
-    pub tried: Tried,
+    pub(crate) command: Option<Batch>,
+    pub(crate) tried: Tried,
 }
 
 /// The plain values that were compressed, and what that saves.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Tried {
-    pub values: usize,
-    pub bytes: usize,
-    pub saved_bytes: usize,
+    pub(crate) values: usize,
+    pub(crate) bytes: usize,
+    pub(crate) saved_bytes: usize,
 }
 
 pub(super) fn command(arguments: &[&[u8]]) -> Batch {
@@ -60,12 +60,12 @@ pub(super) fn command(arguments: &[&[u8]]) -> Batch {
 
 impl Job {
     /// An upper estimate of its memory while it runs.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         let of_training = if matches!(self.task, Task::Train { .. }) { TRAINING_BYTES } else { 0 };
         3 * self.values.bytes + CONTEXT_BYTES + of_training
     }
 
-    pub fn run(self) -> Outcome {
+    pub(crate) fn run(self) -> Outcome {
         match &self.task {
             Task::Compress(dictionary) => self.compress(dictionary).unwrap_or_default(),
             Task::Train { current, index } => {

@@ -76,7 +76,7 @@ impl Worker {
 }
 
 impl Compression {
-    pub fn new(ledger: &Arc<Ledger>) -> Self {
+    pub(crate) fn new(ledger: &Arc<Ledger>) -> Self {
         Self {
             sweeper: Sweeper::default(),
             mailbox: None,
@@ -93,37 +93,37 @@ impl Compression {
         }
     }
 
-    pub fn set_mailbox(&mut self, mailbox: Mailbox<ToApply>) {
+    pub(crate) fn set_mailbox(&mut self, mailbox: Mailbox<ToApply>) {
         // The simulated cores of the unit tests run on virtual time, which a worker would not obey.
         self.mailbox = (!cfg!(test)).then_some(mailbox);
     }
 
     #[inline]
-    pub fn note_logged(&mut self, bytes: usize) {
+    pub(crate) fn note_logged(&mut self, bytes: usize) {
         self.logged_bytes = self.logged_bytes.wrapping_add(bytes);
     }
 
     /// Whether the next turn has work that no message announces.
     #[inline]
-    pub fn is_scanning(&self) -> bool {
+    pub(crate) fn is_scanning(&self) -> bool {
         self.is_scanning
     }
 
     #[inline]
-    pub fn is_needed(&self, engine: &Engine, shared: &Shared) -> bool {
+    pub(crate) fn is_needed(&self, engine: &Engine, shared: &Shared) -> bool {
         engine.keyspace.may_use_compression()
             || self.data_bytes > 0
             || shared.importing.needs_compression.load(Relaxed)
     }
 
     /// The proposal was applied or aborted.
-    pub fn on_proposal_ended(&mut self) {
+    pub(crate) fn on_proposal_ended(&mut self) {
         self.is_proposing = false;
     }
 
     /// Returns whether it has done any work.
     #[inline(never)]
-    pub fn turn(
+    pub(crate) fn turn(
         &mut self,
         engine: &Engine,
         outbox: &Outbox,

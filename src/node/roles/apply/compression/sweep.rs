@@ -43,12 +43,12 @@ const RETRAINING_BYTES_MIN: usize = 16 << 20;
 /// What the node adds to the replicated state.
 #[derive(Clone, Copy)]
 pub(super) struct Circumstances {
-    pub now_ms: Millis,
+    pub(crate) now_ms: Millis,
     /// The most data that this node can hold.
-    pub data_bytes_max: usize,
+    pub(crate) data_bytes_max: usize,
     /// A backup of compressed data is being loaded.
-    pub is_forced: bool,
-    pub has_memory_to_train: bool,
+    pub(crate) is_forced: bool,
+    pub(crate) has_memory_to_train: bool,
 }
 
 pub(super) enum Step {
@@ -142,21 +142,21 @@ fn key_count(keyspace: &Keyspace) -> usize {
 }
 
 impl Sweeper {
-    pub fn note_written(&mut self, bytes: usize) {
+    pub(crate) fn note_written(&mut self, bytes: usize) {
         self.written += bytes;
     }
 
-    pub fn is_sweeping(&self) -> bool {
+    pub(crate) fn is_sweeping(&self) -> bool {
         self.sweep.is_some()
     }
 
     /// Ends the sweep. What it has not visited is left to the next one.
-    pub fn abandon(&mut self, now_ms: Millis) {
+    pub(crate) fn abandon(&mut self, now_ms: Millis) {
         (self.sweep, self.was_productive, self.ended_ms) = (None, false, now_ms);
     }
 
     /// The memory of the values that wait for a job.
-    pub fn held_bytes(&self) -> usize {
+    pub(crate) fn held_bytes(&self) -> usize {
         let visit = self.sweep.as_ref().and_then(|sweep| sweep.visit.as_ref());
         visit.map_or(0, |visit| match &visit.training {
             Training::Sampling { sample, .. } => 2 * (visit.found.bytes + sample.bytes),
@@ -165,7 +165,7 @@ impl Sweeper {
     }
 
     /// Whether a bulk load that went on would fill memory with plain values.
-    pub fn is_behind(&self, keyspace: &Keyspace, node: Circumstances) -> bool {
+    pub(crate) fn is_behind(&self, keyspace: &Keyspace, node: Circumstances) -> bool {
         self.sweep.as_ref().is_some_and(|sweep| {
             let limited = keyspace.database_rules().limits().iter().map(|(number, _)| *number);
             self.written - sweep.written_before >= node.written_bytes_max(keyspace)
@@ -174,7 +174,7 @@ impl Sweeper {
         })
     }
 
-    pub fn on_tried(&mut self, Tried { values, bytes, saved_bytes }: Tried) {
+    pub(crate) fn on_tried(&mut self, Tried { values, bytes, saved_bytes }: Tried) {
         let Some(Sweep { visit: Some(visit), is_productive, .. }) = &mut self.sweep else { return };
         let tried = &mut visit.tried;
         tried.values += values;
@@ -188,7 +188,7 @@ impl Sweeper {
     }
 
     /// Begins a sweep if one is due.
-    pub fn begin_if_due(&mut self, engine: &Engine, node: Circumstances) {
+    pub(crate) fn begin_if_due(&mut self, engine: &Engine, node: Circumstances) {
         let keyspace = &engine.keyspace;
         let written = self.written - self.written_at_start;
         if self.sweep.is_some() || written == 0 {
@@ -228,7 +228,7 @@ impl Sweeper {
     }
 
     /// Does a bounded part of the sweep. Precondition: the last job's command has been applied.
-    pub fn step(&mut self, keyspace: &Keyspace, node: Circumstances) -> Step {
+    pub(crate) fn step(&mut self, keyspace: &Keyspace, node: Circumstances) -> Step {
         let Some(sweep) = &mut self.sweep else { return Step::Idle };
         let Some(visit) = &mut sweep.visit else {
             match sweep.left.pop() {

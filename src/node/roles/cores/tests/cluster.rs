@@ -31,10 +31,10 @@ const POLL: Duration = Duration::from_millis(2);
 
 /// The mean microseconds per step on each core of a node.
 #[derive(Clone, Debug)]
-pub struct Speeds {
-    pub raft: u64,
-    pub apply: u64,
-    pub nets: Vec<u64>,
+pub(crate) struct Speeds {
+    pub(crate) raft: u64,
+    pub(crate) apply: u64,
+    pub(crate) nets: Vec<u64>,
 }
 
 impl Speeds {
@@ -49,17 +49,17 @@ impl Speeds {
     }
 }
 
-pub struct Node {
-    pub address: SocketAddr,
-    pub shared: Arc<Shared>,
-    pub channels: Arc<Channels>,
+pub(crate) struct Node {
+    pub(crate) address: SocketAddr,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) channels: Arc<Channels>,
     /// The numbers of its cores on the timeline: the net roles, then raft and apply.
-    pub threads: Range<usize>,
+    pub(crate) threads: Range<usize>,
 }
 
 /// The calling thread is on its timeline too. The first node leads.
-pub struct Cluster {
-    pub nodes: Vec<Node>,
+pub(crate) struct Cluster {
+    pub(crate) nodes: Vec<Node>,
     timeline: Arc<Timeline>,
     membership: Option<Membership>,
     threads: Vec<JoinHandle<()>>,
@@ -118,7 +118,7 @@ fn run_core(number: usize, plan: Plan, wiring: Wiring, start: Decision, timeline
 }
 
 impl Cluster {
-    pub fn start(seed: u64, speeds: &[Speeds; 3], options: &[(&str, &str)]) -> Self {
+    pub(crate) fn start(seed: u64, speeds: &[Speeds; 3], options: &[(&str, &str)]) -> Self {
         println!("seed {seed}: {speeds:?} {options:?}");
         let timeline = Timeline::new(1 + speeds.iter().map(|it| it.cores().len()).sum::<usize>());
         let membership = Some(timeline.join(0, seed, Duration::ZERO));
@@ -165,12 +165,12 @@ impl Cluster {
         self.nodes.push(Node { address, shared: plan.shared, channels, threads });
     }
 
-    pub fn schedule(&self, pause: Pause) {
+    pub(crate) fn schedule(&self, pause: Pause) {
         self.timeline.schedule(pause);
     }
 
     /// Lets the cores run for a moment, and returns the time in milliseconds.
-    pub fn wait(&self) -> u64 {
+    pub(crate) fn wait(&self) -> u64 {
         virtual_time::idle(POLL);
         let now = virtual_time::now().unwrap();
         assert!(!self.timeline.has_ended(), "a core has panicked");
@@ -178,7 +178,7 @@ impl Cluster {
         now.as_millis() as u64
     }
 
-    pub fn terms(&self) -> Vec<u64> {
+    pub(crate) fn terms(&self) -> Vec<u64> {
         self.nodes.iter().map(|it| it.shared.raft.led_term.load(Relaxed)).collect()
     }
 }

@@ -8,11 +8,11 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::cluster::Cluster;
 
-pub const WRITE: &str = "APPEND n x";
-pub const READ: &str = "STRLEN n";
+pub(crate) const WRITE: &str = "APPEND n x";
+pub(crate) const READ: &str = "STRLEN n";
 
 /// A script that takes at least this many steps of the apply role.
-pub fn script(writes: bool, steps: u64) -> String {
+pub(crate) fn script(writes: bool, steps: u64) -> String {
     let (command, call) =
         if writes { ("EVAL", "'APPEND', 'n', 'x'") } else { ("EVAL_RO", "'STRLEN', 'n'") };
     format!("{command} \"for i = 1, {steps}000 do end return redis.call({call})\" 0")
@@ -20,15 +20,15 @@ pub fn script(writes: bool, steps: u64) -> String {
 
 /// What happened on one node.
 #[derive(Debug, Default)]
-pub struct Seen {
-    pub replies: u64,
+pub(crate) struct Seen {
+    pub(crate) replies: u64,
     /// The error codes.
-    pub errors: BTreeSet<String>,
-    pub latency_ms: u64,
+    pub(crate) errors: BTreeSet<String>,
+    pub(crate) latency_ms: u64,
     /// The longest time for which the apply role's mailbox was never empty.
-    pub saturated_ms: u64,
+    pub(crate) saturated_ms: u64,
     /// The longest time for which the published applied index stood still.
-    pub standstill_ms: u64,
+    pub(crate) standstill_ms: u64,
 }
 
 struct Client {
@@ -78,7 +78,7 @@ impl Client {
 
 /// Runs groups of clients, each given as its node, its size and its request. Checks that exactly
 /// the acknowledged writes have run, and that the leader has stayed.
-pub fn run(cluster: &Cluster, groups: &[(usize, usize, &str)], ms: u64) -> [Seen; 3] {
+pub(crate) fn run(cluster: &Cluster, groups: &[(usize, usize, &str)], ms: u64) -> [Seen; 3] {
     let each = groups.iter().flat_map(|(node, count, request)| vec![(*node, *request); *count]);
     let mut clients: Vec<_> = each.map(|it| Client::connect(cluster, it.0, it.1)).collect();
     let (mut history, terms, began_ms) = (History::default(), cluster.terms(), cluster.wait());

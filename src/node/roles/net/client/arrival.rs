@@ -38,8 +38,8 @@ pub(crate) enum Redirected {
 #[derive(Default)]
 pub(crate) struct Diversion {
     /// Where it was sent last. A node that has just loaded may not know its leader for a moment.
-    pub leader: String,
-    pub recent: Recent,
+    pub(crate) leader: String,
+    pub(crate) recent: Recent,
 }
 
 /// The redirects that a client may not have read yet.
@@ -51,17 +51,17 @@ pub(crate) struct Recent {
 
 impl Recent {
     /// Records a redirected command.
-    pub fn extend(&mut self, is_write: bool, now_ms: Millis) {
+    pub(crate) fn extend(&mut self, is_write: bool, now_ms: Millis) {
         (self.last_ms, self.has_write) = (now_ms, self.has_write || is_write);
     }
 
     /// Whether it is over for input that has arrived at this time.
-    pub fn has_ended(&self, received_ms: Millis) -> bool {
+    pub(crate) fn has_ended(&self, received_ms: Millis) -> bool {
         received_ms > self.last_ms + QUIET_MS
     }
 
     /// Reads may overtake each other, so that clients which read from followers can stay.
-    pub fn covers(&self, is_write: bool) -> bool {
+    pub(crate) fn covers(&self, is_write: bool) -> bool {
         self.has_write || is_write
     }
 }
@@ -69,14 +69,14 @@ impl Recent {
 /// How far a connection has come.
 #[derive(Clone, Copy)]
 pub(crate) struct Traffic {
-    pub commands: u64,
-    pub received_bytes: u64,
-    pub sent_bytes: u64,
+    pub(crate) commands: u64,
+    pub(crate) received_bytes: u64,
+    pub(crate) sent_bytes: u64,
 }
 
 impl Traffic {
     /// The start of an [`Arrival`] whose first command is refused, and so will not be counted.
-    pub fn before_refusal(self) -> Self {
+    pub(crate) fn before_refusal(self) -> Self {
         Self { commands: self.commands.wrapping_sub(1), ..self }
     }
 }
@@ -101,17 +101,17 @@ struct Unread {
 /// A command's use of a slot.
 #[derive(Clone, Copy)]
 pub(crate) struct Access {
-    pub slot: u16,
-    pub is_write: bool,
+    pub(crate) slot: u16,
+    pub(crate) is_write: bool,
     /// This shard serves or holds the slot.
-    pub is_present: bool,
+    pub(crate) is_present: bool,
     /// Where an [`Arrival`] would start; `None` if the command is only queued.
-    pub start: Option<Traffic>,
+    pub(crate) start: Option<Traffic>,
 }
 
 impl Foreign {
     /// Forgets what does not apply to input from `received_ms`.
-    pub fn expire(&mut self, now: Traffic, received_ms: Millis) {
+    pub(crate) fn expire(&mut self, now: Traffic, received_ms: Millis) {
         self.pipeline.take_if(|it| it.has_ended(now));
         let ended = self.unread.take_if(|it| match it.held {
             Some((held_ms, _)) => received_ms < held_ms + QUIET_MS / 2,
@@ -124,20 +124,20 @@ impl Foreign {
         }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.pipeline.is_none() && self.unread.is_none()
     }
 
-    pub fn is_held(&self) -> bool {
+    pub(crate) fn is_held(&self) -> bool {
         self.unread.as_ref().is_some_and(|it| it.held.is_some())
     }
 
-    pub fn is_in_pipeline(&self) -> bool {
+    pub(crate) fn is_in_pipeline(&self) -> bool {
         self.pipeline.is_some()
     }
 
     /// Stops a command that could overtake a redirected one.
-    pub fn check(
+    pub(crate) fn check(
         &mut self,
         Access { slot, is_write, is_present, start }: Access,
         shard: &Arc<Shard>,

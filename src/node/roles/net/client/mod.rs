@@ -62,65 +62,65 @@ impl Drop for Counted {
 }
 
 pub(crate) struct Client {
-    pub connection: Connection,
-    pub session: Session,
+    pub(crate) connection: Connection,
+    pub(crate) session: Session,
     /// `None` once it has been [disconnected](Self::disconnect).
-    pub counted: Option<Counted>,
+    pub(crate) counted: Option<Counted>,
     /// Whether any bytes have arrived yet.
-    pub has_sent: bool,
+    pub(crate) has_sent: bool,
     /// It arrived when the node was at `maxclients`, and does not count towards that limit.
-    pub is_over_limit: bool,
+    pub(crate) is_over_limit: bool,
     /// It is a thread of this node, to which neither `maxclients` nor the ACL applies.
-    pub is_own_thread: bool,
-    pub parse: ParseState,
+    pub(crate) is_own_thread: bool,
+    pub(crate) parse: ParseState,
     /// Received bytes that are not parsed yet.
-    pub input: Vec<u8>,
+    pub(crate) input: Vec<u8>,
     /// The large argument that is being received, which continues `input`.
-    pub partial_argument: Option<PartialArgument>,
+    pub(crate) partial_argument: Option<PartialArgument>,
     /// What has arrived after those. Invariant: it is empty if the client [`Self::may_parse`].
-    pub backlog: Backlog,
-    pub reading: Reading,
+    pub(crate) backlog: Backlog,
+    pub(crate) reading: Reading,
     /// The error for the data commands in the rest of its input.
-    pub refusal: Option<Box<str>>,
+    pub(crate) refusal: Option<Box<str>>,
     /// This node is stopping, and has sent it to another.
-    pub is_redirected: bool,
+    pub(crate) is_redirected: bool,
     /// The last pass in which it had a write.
-    pub last_write: Ticket,
+    pub(crate) last_write: Ticket,
     /// The other members already have the attachments of the next command.
-    pub is_pre_replicated: bool,
+    pub(crate) is_pre_replicated: bool,
     /// The number of its steps in passes that are not answered yet.
-    pub outstanding: u32,
+    pub(crate) outstanding: u32,
     /// The last pass in which it had independent reads, and the number of their steps.
-    pub independent: (Ticket, u32),
-    pub window: PipelineWindow,
-    pub waiting: HoldState,
+    pub(crate) independent: (Ticket, u32),
+    pub(crate) window: PipelineWindow,
+    pub(crate) waiting: HoldState,
     /// The slot that it waits for under [`Cause::SlotMoving`].
-    pub awaited_slot: u16,
-    pub redirected: Option<Box<Redirected>>,
+    pub(crate) awaited_slot: u16,
+    pub(crate) redirected: Option<Box<Redirected>>,
     /// The pass with its most recent blocking command, if that was a LOCK.
-    pub lock: Option<Ticket>,
-    pub exec: Option<Box<PendingExec>>,
-    pub deferred_pushes: Option<Box<DeferredPushes>>,
+    pub(crate) lock: Option<Ticket>,
+    pub(crate) exec: Option<Box<PendingExec>>,
+    pub(crate) deferred_pushes: Option<Box<DeferredPushes>>,
     /// When its queued output went above the soft limit, on the monotonic clock.
-    pub over_soft_since_ms: Option<Millis>,
-    pub tracker: Tracker,
-    pub closing: Closing,
-    pub progress: Progress,
-    pub pace: PaceRecord,
-    pub receive_buffer: ReceiveBuffer,
+    pub(crate) over_soft_since_ms: Option<Millis>,
+    pub(crate) tracker: Tracker,
+    pub(crate) closing: Closing,
+    pub(crate) progress: Progress,
+    pub(crate) pace: PaceRecord,
+    pub(crate) receive_buffer: ReceiveBuffer,
     /// Set once its commands are forwarded.
-    pub plain: Option<Box<PlainClient>>,
-    pub remote: Option<RemoteSession>,
-    pub numbering: Option<Box<Numbering>>,
+    pub(crate) plain: Option<Box<PlainClient>>,
+    pub(crate) remote: Option<RemoteSession>,
+    pub(crate) numbering: Option<Box<Numbering>>,
     /// The number of its last request that has been dispatched, whether or not that has run.
-    pub requests: u64,
+    pub(crate) requests: u64,
 }
 
 /// Push messages that must follow the client's replies in a pass: the confirmation of their
 /// subscription, or the reply to the command that published them.
 pub(crate) struct DeferredPushes {
-    pub ticket: Ticket,
-    pub bytes: Vec<u8>,
+    pub(crate) ticket: Ticket,
+    pub(crate) bytes: Vec<u8>,
 }
 
 /// When to close a connection. Pending replies are always sent first.
@@ -153,7 +153,7 @@ pub(crate) struct Progress(Option<((u64, u64), Millis)>);
 
 impl Progress {
     /// For how long the client's [`Client::position`] has been the same at each call.
-    pub fn stalled_ms(&mut self, position: (u64, u64), now_ms: Millis) -> Millis {
+    pub(crate) fn stalled_ms(&mut self, position: (u64, u64), now_ms: Millis) -> Millis {
         self.0.take_if(|(seen, _)| *seen != position);
         now_ms - self.0.get_or_insert((position, now_ms)).1
     }
@@ -163,20 +163,20 @@ impl Progress {
 #[derive(Default)]
 pub(crate) struct Tracker {
     /// Whether it counts in `tracking_clients`.
-    pub is_counted: bool,
+    pub(crate) is_counted: bool,
     /// Invalidations were dropped, so the client must flush its whole cache.
-    pub is_owed_flush: bool,
+    pub(crate) is_owed_flush: bool,
     /// A client has asked to redirect its invalidations to this one.
-    pub may_be_target: bool,
+    pub(crate) may_be_target: bool,
 }
 
 impl Clients {
     #[inline]
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes.load(Relaxed)
     }
 
-    pub fn insert(&mut self, mut client: Client) {
+    pub(crate) fn insert(&mut self, mut client: Client) {
         client.counted = Some(Counted { bytes: 0, total: Arc::clone(&self.bytes) });
         let index = client.connection.index();
         if self.table.len() <= index {
@@ -186,7 +186,7 @@ impl Clients {
     }
 
     #[inline]
-    pub fn get(&self, connection: Connection) -> Option<&Client> {
+    pub(crate) fn get(&self, connection: Connection) -> Option<&Client> {
         self.table
             .get(connection.index())?
             .as_deref()
@@ -194,39 +194,39 @@ impl Clients {
     }
 
     #[inline]
-    pub fn get_mut(&mut self, connection: Connection) -> Option<&mut Client> {
+    pub(crate) fn get_mut(&mut self, connection: Connection) -> Option<&mut Client> {
         let client = self.table.get_mut(connection.index())?.as_deref_mut()?;
         (client.connection == connection).then_some(client)
     }
 
     #[inline]
-    pub fn take(&mut self, connection: Connection) -> Option<Box<Client>> {
+    pub(crate) fn take(&mut self, connection: Connection) -> Option<Box<Client>> {
         let entry = self.table.get_mut(connection.index())?;
         if entry.as_ref()?.connection == connection { entry.take() } else { None }
     }
 
     #[inline]
-    pub fn put_back(&mut self, mut client: Box<Client>) {
+    pub(crate) fn put_back(&mut self, mut client: Box<Client>) {
         client.recount();
         let index = client.connection.index();
         self.table[index] = Some(client);
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &Client> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Client> {
         self.table.iter().filter_map(Option::as_deref)
     }
 
-    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Client> {
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Client> {
         self.table.iter_mut().filter_map(Option::as_deref_mut)
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.iter().next().is_none()
     }
 }
 
 impl Client {
-    pub fn new(connection: Connection, session: Session) -> Self {
+    pub(crate) fn new(connection: Connection, session: Session) -> Self {
         Self {
             connection,
             session,
@@ -267,7 +267,7 @@ impl Client {
 
     /// Counts its memory again. Putting it back into the table does that too.
     #[inline]
-    pub fn recount(&mut self) {
+    pub(crate) fn recount(&mut self) {
         let Some(counted) = &mut self.counted else { return };
         let bytes = CONNECTION_BYTES
             + self.session.held_bytes()
@@ -286,34 +286,34 @@ impl Client {
     }
 
     /// The memory that it holds beyond that of an idle connection.
-    pub fn size(&self, ring: &Ring) -> usize {
+    pub(crate) fn size(&self, ring: &Ring) -> usize {
         self.size_without_output() + ring.held_bytes(self.connection)
     }
 
-    pub fn size_without_output(&self) -> usize {
+    pub(crate) fn size_without_output(&self) -> usize {
         self.counted.as_ref().map_or(0, |it| it.bytes - CONNECTION_BYTES)
     }
 
     /// Whether its commands are forwarded.
     #[inline]
-    pub fn is_plain(&self) -> bool {
+    pub(crate) fn is_plain(&self) -> bool {
         self.plain.is_some() && !self.session.is_direct
     }
 
     /// Whether its next read goes through the log, so that other nodes keep the reply.
     #[inline]
-    pub fn logs_reads(&self) -> bool {
+    pub(crate) fn logs_reads(&self) -> bool {
         self.numbering.as_ref().is_some_and(|it| it.mode.logs_reads)
     }
 
     /// Whether it is a remote session whose entry node wants the MONITOR lines of its scripts.
     #[inline]
-    pub fn is_monitored_remotely(&self) -> bool {
+    pub(crate) fn is_monitored_remotely(&self) -> bool {
         self.numbering.as_ref().is_some_and(|it| it.mode.is_monitored)
     }
 
     /// A remote session does not count in `blocked_clients`, since its client does.
-    pub fn set_blocked(&mut self, is_blocked: bool, env: &Env) {
+    pub(crate) fn set_blocked(&mut self, is_blocked: bool, env: &Env) {
         match (std::mem::replace(&mut self.session.is_blocked, is_blocked), is_blocked) {
             _ if self.remote.is_some() => {}
             (false, true) => drop(env.shared.clients.blocked.fetch_add(1, Relaxed)),
@@ -324,12 +324,12 @@ impl Client {
 
     /// Whether the next command in its input may be parsed.
     #[inline]
-    pub fn may_parse(&self) -> bool {
+    pub(crate) fn may_parse(&self) -> bool {
         matches!(self.hold(), Hold::None) && self.closing != Closing::AfterReplies
     }
 
     #[inline]
-    pub fn authentication(&self) -> Authentication {
+    pub(crate) fn authentication(&self) -> Authentication {
         match self.session.authenticated {
             true => Authentication::Done,
             false => Authentication::Required,
@@ -338,18 +338,18 @@ impl Client {
 
     /// Identifies the session in a log entry. The cluster must then be notified when it ends.
     #[inline]
-    pub fn register_caller(&mut self) -> Caller {
+    pub(crate) fn register_caller(&mut self) -> Caller {
         self.session.is_known = true;
         Caller { session: self.session.id, protocol: self.session.protocol }
     }
 
     /// The number of commands that it has run, and of bytes that it was sent.
-    pub fn position(&self, ring: &Ring) -> (u64, u64) {
+    pub(crate) fn position(&self, ring: &Ring) -> (u64, u64) {
         (self.session.commands, ring.sent_bytes(self.connection))
     }
 
     /// Updates the totals that CLIENT LIST and ACL LOG show.
-    pub fn update_totals(&mut self, ring: &Ring) {
+    pub(crate) fn update_totals(&mut self, ring: &Ring) {
         let (commands, sent_bytes) = self.position(ring);
         let is_unfinished = matches!(self.hold(), Hold::Suspended(_) | Hold::Blocking);
         self.session.totals.commands = commands.saturating_sub(is_unfinished.into());
@@ -357,7 +357,7 @@ impl Client {
     }
 
     /// Makes EXEC fail, because a command of the open transaction was rejected.
-    pub fn abort_transaction(&mut self) {
+    pub(crate) fn abort_transaction(&mut self) {
         if let Some(transaction) = &mut self.session.transaction {
             transaction.aborted = true;
         }
@@ -369,7 +369,7 @@ impl Client {
     /// During a pending EXEC the message is deferred until after its reply, which may confirm the
     /// subscription or contain the value that the message invalidates.
     #[inline]
-    pub fn push(&mut self, ring: &mut Ring, message: &[u8]) -> Option<usize> {
+    pub(crate) fn push(&mut self, ring: &mut Ring, message: &[u8]) -> Option<usize> {
         let of_exec = self.exec.as_mut().map(|exec| &mut exec.deferred);
         if let Some(deferred) = of_exec.or(self.deferred_pushes.as_mut().map(|it| &mut it.bytes)) {
             ring.is_live(self.connection).then(|| deferred.extend_from_slice(message))?;
@@ -382,7 +382,7 @@ impl Client {
     }
 
     /// Like [`Self::push`], but copies the message only if it is deferred.
-    pub fn push_shared(&mut self, ring: &mut Ring, message: &SharedBytes) -> Option<usize> {
+    pub(crate) fn push_shared(&mut self, ring: &mut Ring, message: &SharedBytes) -> Option<usize> {
         if self.exec.is_some() || self.deferred_pushes.is_some() {
             return self.push(ring, message);
         }
@@ -391,7 +391,7 @@ impl Client {
     }
 
     /// Whether the commands of other clients add to its output.
-    pub fn gets_pushes(&self) -> bool {
+    pub(crate) fn gets_pushes(&self) -> bool {
         let Session { subscriptions, monitors, tracking, .. } = &self.session;
         subscriptions.is_listening()
             || *monitors
@@ -400,14 +400,14 @@ impl Client {
     }
 
     /// The size of its unsent output, including deferred push messages.
-    pub fn queued_bytes(&self, ring: &Ring) -> usize {
+    pub(crate) fn queued_bytes(&self, ring: &Ring) -> usize {
         let of_exec = self.exec.as_ref().map_or(0, |exec| exec.deferred.len());
         let of_pass = self.deferred_pushes.as_ref().map_or(0, |it| it.bytes.len());
         ring.queued_bytes(self.connection) + of_exec + of_pass
     }
 
     /// Defers its push messages until the pass with this ticket is answered.
-    pub fn defer_pushes(&mut self, ticket: Ticket) {
+    pub(crate) fn defer_pushes(&mut self, ticket: Ticket) {
         let new = || Box::new(DeferredPushes { ticket, bytes: Vec::new() });
         let deferred = self.deferred_pushes.get_or_insert_with(new);
         deferred.ticket = deferred.ticket.max(ticket);
@@ -415,7 +415,7 @@ impl Client {
 
     /// Sends the push messages that waited for a pass up to this one.
     #[inline]
-    pub fn send_deferred_pushes(&mut self, ring: &mut Ring, answered: Ticket) {
+    pub(crate) fn send_deferred_pushes(&mut self, ring: &mut Ring, answered: Ticket) {
         if let Some(deferred) = self.deferred_pushes.take_if(|it| it.ticket <= answered) {
             self.push(ring, &deferred.bytes);
             self.recount();
@@ -423,7 +423,7 @@ impl Client {
     }
 
     /// The `client-output-buffer-limit` of its class.
-    pub fn output_limit(&self, limits: &OutputLimits) -> OutputLimit {
+    pub(crate) fn output_limit(&self, limits: &OutputLimits) -> OutputLimit {
         match self.session.subscriptions.is_empty() && !self.session.monitors {
             _ if self.session.is_replica() => limits.replica,
             true => limits.normal,
@@ -432,7 +432,7 @@ impl Client {
     }
 
     /// Bytes of requests that have not run yet.
-    pub fn input_bytes(&self) -> usize {
+    pub(crate) fn input_bytes(&self) -> usize {
         let partial = self.partial_argument.as_ref().map_or(0, PartialArgument::bytes);
         let unparsed = self.input.len() + partial + self.backlog.len();
         unparsed + self.parse.long_bytes() + self.window.deferred_bytes()
@@ -440,21 +440,21 @@ impl Client {
 
     /// What has arrived of the request or transaction that it is sending.
     #[inline]
-    pub fn request_bytes(&self) -> usize {
+    pub(crate) fn request_bytes(&self) -> usize {
         let partial = self.partial_argument.as_ref().map_or(0, PartialArgument::bytes);
         self.input.len() + partial + self.parse.long_bytes() + self.session.queued_bytes()
     }
 
     /// The memory that the argument which is being received has yet to get.
     #[inline]
-    pub fn missing_bytes(&self) -> usize {
+    pub(crate) fn missing_bytes(&self) -> usize {
         self.parse.cut().map_or(0, |it| (it.end + CRLF_BYTES).saturating_sub(self.input.capacity()))
     }
 
     /// For how long the node has waited for it to read or send, as far as these calls have seen. A
     /// trickle of input is no progress, but a full receive window is: a busy node reads no more
     /// than that in a pass, however fast the client sends.
-    pub fn stalled_ms(&mut self, ring: &Ring, now_ms: Millis) -> Millis {
+    pub(crate) fn stalled_ms(&mut self, ring: &Ring, now_ms: Millis) -> Millis {
         let has_output = ring.queued_bytes(self.connection) > 0;
         let is_awaited = has_output
             || self.session.is_blocked
@@ -471,7 +471,7 @@ impl Client {
     }
 
     /// Closes the connection and frees its buffers. The rest goes when the ring reports the close.
-    pub fn disconnect(&mut self, ring: &mut Ring) {
+    pub(crate) fn disconnect(&mut self, ring: &mut Ring) {
         ring.close(self.connection);
         self.closing = Closing::AfterReplies;
         self.counted = None;
@@ -486,7 +486,7 @@ impl Client {
     }
 
     /// Closes the connection once the commands received so far are answered.
-    pub fn close_after_input(&mut self, ring: &mut Ring) {
+    pub(crate) fn close_after_input(&mut self, ring: &mut Ring) {
         if self.closing == Closing::No {
             self.closing = Closing::AfterInput;
         }
@@ -494,14 +494,14 @@ impl Client {
     }
 
     /// Runs no further command, and closes the connection once the pending replies are sent.
-    pub fn close_after_replies(&mut self, ring: &mut Ring) {
+    pub(crate) fn close_after_replies(&mut self, ring: &mut Ring) {
         self.closing = Closing::AfterReplies;
         self.close_if_done(ring);
     }
 
     /// Closes a closing connection if all its replies have been written.
     #[inline]
-    pub fn close_if_done(&mut self, ring: &mut Ring) {
+    pub(crate) fn close_if_done(&mut self, ring: &mut Ring) {
         let is_answered = match self.closing {
             Closing::No => false,
             // As in Redis, paused commands do not outlive their client.

@@ -15,15 +15,15 @@ pub(crate) enum Transfer {
 }
 
 impl Transfer {
-    pub fn input(client: &Client) -> Self {
+    pub(crate) fn input(client: &Client) -> Self {
         Self::Input { commands: client.session.commands, received: client.request_bytes() }
     }
 
-    pub fn output(ring: &Ring, client: &Client, bytes: usize) -> Self {
+    pub(crate) fn output(ring: &Ring, client: &Client, bytes: usize) -> Self {
         Self::Output { end: ring.sent_bytes(client.connection) + bytes as u64 }
     }
 
-    pub fn is_unfinished(self, ring: &Ring, client: &Client) -> bool {
+    pub(crate) fn is_unfinished(self, ring: &Ring, client: &Client) -> bool {
         let Client { connection, session, .. } = client;
         match self {
             Self::Input { commands, received } => {
@@ -49,7 +49,7 @@ pub(crate) struct PaceRecord {
 impl Client {
     /// Whether one of its transfers has taken `slow_ms`, as far as these calls have seen. The time
     /// in which the node does not read its input does not count.
-    pub fn check_slow(&mut self, ring: &Ring, now_ms: Millis, slow_ms: Millis) -> bool {
+    pub(crate) fn check_slow(&mut self, ring: &Ring, now_ms: Millis, slow_ms: Millis) -> bool {
         let queued = ring.queued_bytes(self.connection);
         let is_sending = *self.hold() == Hold::None
             && (self.partial_argument.is_some()
@@ -68,11 +68,11 @@ impl Client {
     }
 
     /// How long its current transfer has taken, as of [`Self::check_slow`].
-    pub fn transfer_ms(&self, now_ms: Millis) -> Millis {
+    pub(crate) fn transfer_ms(&self, now_ms: Millis) -> Millis {
         self.pace.awaited.map_or(0, |(_, since_ms)| now_ms - since_ms)
     }
 
-    pub fn pace_for(&self, ring: &Ring, bytes: usize) -> Pace {
+    pub(crate) fn pace_for(&self, ring: &Ring, bytes: usize) -> Pace {
         let finished = self.transferred_bytes(ring).saturating_sub(self.input_bytes() as u64);
         // The size of a reply is only an estimate.
         match self.pace.slow_until {

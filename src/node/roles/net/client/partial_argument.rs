@@ -10,8 +10,8 @@ pub(crate) const CRLF_BYTES: usize = 2;
 /// A large argument that is being received.
 pub(crate) struct PartialArgument {
     /// Its offset in the client's input.
-    pub start: usize,
-    pub buffer: AlignedVec,
+    pub(crate) start: usize,
+    pub(crate) buffer: AlignedVec,
     len: usize,
     unfilled: Unfilled,
     /// How much of the trailing CRLF is still to be skipped. Keeping it would push an argument of a
@@ -20,23 +20,23 @@ pub(crate) struct PartialArgument {
 }
 
 impl PartialArgument {
-    pub fn new(start: usize, len: usize) -> Self {
+    pub(crate) fn new(start: usize, len: usize) -> Self {
         // The kernel commits the buffer's pages only as they are filled.
         let (buffer, unfilled) = (AlignedVec::with_capacity(len), Unfilled::default());
         Self { start, buffer, len, unfilled, crlf_left: CRLF_BYTES }
     }
 
     /// Bytes received so far.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.buffer.len()
     }
 
-    pub fn capacity(&self) -> usize {
+    pub(crate) fn capacity(&self) -> usize {
         self.len
     }
 
     /// Receives directly from the socket. Returns the number of bytes.
-    pub fn receive_rest(&mut self, ring: &mut Ring, connection: Connection) -> usize {
+    pub(crate) fn receive_rest(&mut self, ring: &mut Ring, connection: Connection) -> usize {
         let missing = self.len - self.buffer.len();
         let received = ring.receive_into(connection, &mut self.buffer, missing, AHEAD_BYTES_MAX);
         self.unfilled.set(missing - received);
@@ -44,7 +44,7 @@ impl PartialArgument {
     }
 
     /// Consumes bytes from the start of `input`. Returns whether the argument is complete.
-    pub fn fill(&mut self, input: &mut &[u8]) -> bool {
+    pub(crate) fn fill(&mut self, input: &mut &[u8]) -> bool {
         let count = (self.len - self.buffer.len()).min(input.len());
         let (taken, rest) = input.split_at(count);
         self.buffer.extend_from_slice(taken);

@@ -18,17 +18,17 @@ pub(crate) struct PendingExec {
     engine_offset: usize,
     reply: Vec<u8>,
     /// Push messages that are sent after the reply.
-    pub deferred: Vec<u8>,
+    pub(crate) deferred: Vec<u8>,
     /// The reply must wait until the transaction's subscriptions are counted.
-    pub awaits_report: bool,
+    pub(crate) awaits_report: bool,
     /// No local command shows the subscriptions or waits, so they can all change at the end.
-    pub only_subscribes: bool,
+    pub(crate) only_subscribes: bool,
     /// The reply must wait until all nodes enforce the changed users.
     changes_users: bool,
 }
 
 impl PendingExec {
-    pub fn new(transaction: &Transaction) -> Self {
+    pub(crate) fn new(transaction: &Transaction) -> Self {
         let total = transaction.queued_count() as u32;
         let mut reply = Reply::default();
         reply.array(total as usize);
@@ -52,7 +52,7 @@ impl PendingExec {
     }
 
     /// Stores the array with which the engine has replied.
-    pub fn set_engine_replies(&mut self, array: &[u8]) {
+    pub(crate) fn set_engine_replies(&mut self, array: &[u8]) {
         self.engine_replies.extend_from_slice(array);
         let header_end = array.iter().position(|byte| *byte == b'\n');
         self.engine_offset = header_end.map_or(array.len(), |end| end + 1);
@@ -60,7 +60,7 @@ impl PendingExec {
 
     /// Moves to the next command. Returns it if it is local, and otherwise copies the engine's
     /// reply to it.
-    pub fn advance(&mut self) -> Option<LocalCommand> {
+    pub(crate) fn advance(&mut self) -> Option<LocalCommand> {
         let is_local = self.local.as_slice().first().is_some_and(|it| it.place == self.position);
         self.position += 1;
         if is_local {
@@ -74,39 +74,39 @@ impl PendingExec {
     }
 
     /// Whether it is past the engine's reply, and waits for that to a local command.
-    pub fn has_begun(&self) -> bool {
+    pub(crate) fn has_begun(&self) -> bool {
         self.position > 0
     }
 
     /// Adds the reply to the current local command.
-    pub fn append(&mut self, reply: &[u8]) {
+    pub(crate) fn append(&mut self, reply: &[u8]) {
         self.reply.extend_from_slice(reply);
     }
 
     /// The memory that it takes.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.local_bytes
             + self.engine_replies.capacity()
             + self.reply.capacity()
             + self.deferred.capacity()
     }
 
-    pub fn reply_bytes(&self) -> usize {
+    pub(crate) fn reply_bytes(&self) -> usize {
         self.reply.len()
     }
 
     /// Returns true once, after the last command, if the transaction has changed the users.
-    pub fn take_user_change(&mut self) -> bool {
+    pub(crate) fn take_user_change(&mut self) -> bool {
         self.position == self.total && std::mem::take(&mut self.changes_users)
     }
 
     /// Makes way for an error that replaces the whole reply.
-    pub fn discard_reply(&mut self) {
+    pub(crate) fn discard_reply(&mut self) {
         self.reply.clear();
     }
 
     /// After the last command, returns the whole reply followed by the deferred messages.
-    pub fn take_complete_reply(&mut self) -> Option<Vec<u8>> {
+    pub(crate) fn take_complete_reply(&mut self) -> Option<Vec<u8>> {
         (self.position == self.total).then(|| {
             self.reply.append(&mut self.deferred);
             std::mem::take(&mut self.reply)

@@ -69,8 +69,8 @@ pub(crate) struct PipelineWindow {
     /// An FCALL has been submitted as a read since the last reset.
     has_function_read: bool,
     logged_function_rounds: u8,
-    pub slice: TimeSlice,
-    pub mix: Mix,
+    pub(crate) slice: TimeSlice,
+    pub(crate) mix: Mix,
 }
 
 /// Tracks whether a client pipelines writes after reads. Answering such reads ahead of the rest
@@ -87,7 +87,7 @@ impl Mix {
 
     /// Records a command, and returns whether it is a read that gains from an early reply.
     #[inline]
-    pub fn may_overtake(&mut self, is_write: bool) -> bool {
+    pub(crate) fn may_overtake(&mut self, is_write: bool) -> bool {
         if is_write && self.has_read {
             self.rounds_left = Self::ROUNDS;
         }
@@ -104,7 +104,7 @@ impl Mix {
 impl PipelineWindow {
     /// Counts a command with an unbounded reply that enters the pass `ticket`.
     #[inline]
-    pub fn add(&mut self, is_write: bool, ticket: Ticket) {
+    pub(crate) fn add(&mut self, is_write: bool, ticket: Ticket) {
         self.commands += 1;
         if self.commands > self.reads_max && !is_write {
             self.commands_max = self.commands_max.min(self.commands);
@@ -113,14 +113,14 @@ impl PipelineWindow {
     }
 
     /// Lasts until the next reset.
-    pub fn make_reads_deferrable(&mut self) {
+    pub(crate) fn make_reads_deferrable(&mut self) {
         self.reads_max = 0;
     }
 
     /// Records that input has arrived while `outstanding` steps were unanswered. Returns whether
     /// the client is likely to send no more before it has its replies.
     #[inline]
-    pub fn awaits_its_replies(&mut self, outstanding: u32) -> bool {
+    pub(crate) fn awaits_its_replies(&mut self, outstanding: u32) -> bool {
         self.streaming_receives = match outstanding {
             0 => self.streaming_receives.saturating_sub(1),
             _ => STREAMING_RECEIVES,
@@ -130,48 +130,48 @@ impl PipelineWindow {
 
     /// Closes the window until all commands are answered.
     #[inline]
-    pub fn seal(&mut self) {
+    pub(crate) fn seal(&mut self) {
         self.deferrable_pass = SEALED;
     }
 
-    pub fn room(&self) -> Option<&Room> {
+    pub(crate) fn room(&self) -> Option<&Room> {
         self.room.as_deref()
     }
 
-    pub fn set_room(&mut self, room: Room) {
+    pub(crate) fn set_room(&mut self, room: Room) {
         self.room = Some(Box::new(room));
     }
 
-    pub fn take_grant(&mut self) -> Option<Queued<(Connection, Grant)>> {
+    pub(crate) fn take_grant(&mut self) -> Option<Queued<(Connection, Grant)>> {
         if let Room::Granted(grant) = *self.room.take()? { Some(grant) } else { None }
     }
 
     /// Fills the window, so that only deferrable reads may still enter the pass `ticket`.
-    pub fn defer_reads(&mut self, ticket: Ticket) {
+    pub(crate) fn defer_reads(&mut self, ticket: Ticket) {
         (self.commands, self.commands_max) = (self.commands.max(1), 0);
         self.deferrable_pass = ticket;
     }
 
     #[inline]
-    pub fn allows_function_reads(&self) -> bool {
+    pub(crate) fn allows_function_reads(&self) -> bool {
         self.logged_function_rounds == 0
     }
 
     /// Call before an FCALL enters the pass `ticket` as a read.
-    pub fn add_function_read(&mut self, ticket: Ticket) {
+    pub(crate) fn add_function_read(&mut self, ticket: Ticket) {
         self.has_function_read = true;
         self.defer_reads(ticket);
     }
 
     #[inline]
-    pub fn count_reply_bytes(&mut self, bytes: usize) {
+    pub(crate) fn count_reply_bytes(&mut self, bytes: usize) {
         self.reply_bytes += bytes;
     }
 
     /// Resizes the window by the mean size of the recent replies. Precondition: all `sent` commands
     /// of the client are answered.
     #[inline]
-    pub fn reset(&mut self, sent: u64) {
+    pub(crate) fn reset(&mut self, sent: u64) {
         const SMALL_BYTES: usize = CLIENT_OUTPUT_SOFT_BYTES / COMMANDS_AHEAD_MAX as usize;
         if self.commands > 0 {
             self.commands_max = match self.reply_bytes {
@@ -193,7 +193,7 @@ impl PipelineWindow {
 
     /// The likely size of the replies in flight, or 0 if they are small or unknown.
     #[inline]
-    pub fn expected_bytes(&self) -> usize {
+    pub(crate) fn expected_bytes(&self) -> usize {
         match self.commands_max {
             0 | COMMANDS_AHEAD_MAX.. => 0,
             max => CLIENT_OUTPUT_SOFT_BYTES / max as usize * self.commands as usize,
@@ -202,7 +202,7 @@ impl PipelineWindow {
 
     /// The likely size of the next reply, or 0 if it is small.
     #[inline]
-    pub fn mean_reply_bytes(&self) -> usize {
+    pub(crate) fn mean_reply_bytes(&self) -> usize {
         match self.commands_max {
             COMMANDS_AHEAD_MAX.. => 0,
             max => CLIENT_OUTPUT_SOFT_BYTES / max.max(1) as usize,
@@ -211,40 +211,40 @@ impl PipelineWindow {
 
     /// The likely size of the replies in flight and the next one, or 0 if they are small.
     #[inline]
-    pub fn expected_with_next(&self) -> usize {
+    pub(crate) fn expected_with_next(&self) -> usize {
         self.expected_bytes() + self.mean_reply_bytes()
     }
 
     #[inline]
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.commands >= self.commands_max && self.commands > 0
     }
 
     /// Whether reads that now enter the pass `ticket` are deferrable.
     #[inline]
-    pub fn may_defer(&self, ticket: Ticket) -> bool {
+    pub(crate) fn may_defer(&self, ticket: Ticket) -> bool {
         self.deferrable_pass == ticket
     }
 
     /// Whether no command at all may enter the pass `ticket`: an earlier pass has deferrable reads,
     /// or too many of the `sent` commands are in flight.
     #[inline]
-    pub fn is_closed(&self, ticket: Ticket, sent: u64) -> bool {
+    pub(crate) fn is_closed(&self, ticket: Ticket, sent: u64) -> bool {
         self.deferrable_pass != Ticket::default() && self.deferrable_pass != ticket
             || sent - self.answered >= COMMANDS_UNANSWERED_MAX
     }
 
     /// Precondition: the connection is being closed.
-    pub fn discard_deferred(&mut self) {
+    pub(crate) fn discard_deferred(&mut self) {
         self.deferred = None;
     }
 
     #[inline]
-    pub fn deferred_reads(&self) -> Option<&Batch> {
+    pub(crate) fn deferred_reads(&self) -> Option<&Batch> {
         self.deferred.as_ref().map(|deferred| &deferred.reads)
     }
 
-    pub fn deferred_bytes(&self) -> usize {
+    pub(crate) fn deferred_bytes(&self) -> usize {
         self.deferred.as_ref().map_or(0, |deferred| deferred.bytes())
     }
 }

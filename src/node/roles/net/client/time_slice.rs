@@ -72,11 +72,11 @@ impl TimeSlice {
         self.round.kinds |= kinds;
     }
 
-    pub fn add_time(&mut self, nanos: u64) {
+    pub(crate) fn add_time(&mut self, nanos: u64) {
         self.round.nanos += if self.round.requests > 0 { nanos } else { 0 };
     }
 
-    pub fn has_requests(&self) -> bool {
+    pub(crate) fn has_requests(&self) -> bool {
         self.round.requests > 0
     }
 
@@ -87,7 +87,7 @@ impl TimeSlice {
         (nanos > OVERRUN_NANOS && !has_excess_reads).then_some(nanos / PAUSE_SHARE)
     }
 
-    pub fn end_round(&mut self) {
+    pub(crate) fn end_round(&mut self) {
         let Round { kinds, requests, nanos, .. } = std::mem::take(&mut self.round);
         // Requests that were aborted have taken no time, which does not make them cheap.
         let mean @ 1.. = nanos.div_ceil(requests.max(1).into()) else { return };

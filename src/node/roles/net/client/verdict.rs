@@ -8,12 +8,12 @@ use super::waits::{Cause, Reason};
 /// A parsed command that is in the command table.
 #[derive(Clone, Copy)]
 pub(crate) struct Request<'a> {
-    pub id: CommandId,
-    pub spec: &'static CommandSpec,
+    pub(crate) id: CommandId,
+    pub(crate) spec: &'static CommandSpec,
     /// The whole command, starting with its name.
-    pub argv: &'a [&'a [u8]],
+    pub(crate) argv: &'a [&'a [u8]],
     /// Its size on the wire.
-    pub bytes: usize,
+    pub(crate) bytes: usize,
 }
 
 /// Run, wait or refuse. It is a `Result`, so that `?` stops at the first check that objects.

@@ -46,7 +46,7 @@ pub(crate) struct HoldState(Hold);
 
 impl HoldState {
     /// Like [`Client::hold`], without borrowing the whole client.
-    pub fn get(&self) -> &Hold {
+    pub(crate) fn get(&self) -> &Hold {
         &self.0
     }
 }
@@ -195,7 +195,7 @@ impl Cause {
 }
 
 impl Recheck {
-    pub fn causes(self) -> impl Iterator<Item = Cause> {
+    pub(crate) fn causes(self) -> impl Iterator<Item = Cause> {
         Cause::ALL.iter().copied().filter(move |cause| cause.rule().recheck == self)
     }
 }
@@ -225,7 +225,7 @@ impl Deadline {
         }
     }
 
-    pub fn has_passed(self, env: &Env) -> bool {
+    pub(crate) fn has_passed(self, env: &Env) -> bool {
         match self {
             Self::Monotonic(ms) => ms <= env.now.monotonic_ms,
             Self::Leaderless(ms) => Some(ms) <= env.leaderless_ms,
@@ -237,8 +237,8 @@ impl Deadline {
 
 #[derive(Clone, Copy)]
 pub(crate) struct Waiter {
-    pub connection: Connection,
-    pub deadline: Deadline,
+    pub(crate) connection: Connection,
+    pub(crate) deadline: Deadline,
 }
 
 /// The queues. Each is ordered by deadline, and then by arrival.
@@ -248,13 +248,13 @@ pub(crate) struct Waits {
     /// The total length, so that the usual case takes one test.
     len: usize,
     /// The queue that the client being resumed has just left.
-    pub resuming: Option<Cause>,
+    pub(crate) resuming: Option<Cause>,
 }
 
 impl Waits {
     /// Puts a client on hold before its next command.
     #[inline(never)]
-    pub fn park(&mut self, client: &mut Client, reason: Reason, env: &Env) {
+    pub(crate) fn park(&mut self, client: &mut Client, reason: Reason, env: &Env) {
         let cause = match reason {
             Reason::Replies => return client.await_replies(),
             Reason::PreReplication => return client.set_hold(Hold::PreReplication),
@@ -273,7 +273,7 @@ impl Waits {
 
     /// Ends a client's hold, and takes it out of its queue if it is in one.
     #[inline]
-    pub fn unpark(&mut self, client: &mut Client, env: &Env) {
+    pub(crate) fn unpark(&mut self, client: &mut Client, env: &Env) {
         if let Hold::Queued(cause) = client.waiting.0 {
             self.remove(cause, client.connection, env);
         }
@@ -282,7 +282,7 @@ impl Waits {
 
     /// Takes a client out of the table and ends its hold, if that is `hold`.
     #[inline]
-    pub fn release(
+    pub(crate) fn release(
         &mut self,
         clients: &mut Clients,
         connection: Connection,
@@ -308,29 +308,29 @@ impl Waits {
     }
 
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len == 0
     }
 
     #[inline]
-    pub fn of(&self, cause: Cause) -> &VecDeque<Waiter> {
+    pub(crate) fn of(&self, cause: Cause) -> &VecDeque<Waiter> {
         &self.queues[cause as usize]
     }
 
     #[inline]
-    pub fn has(&self, cause: Cause) -> bool {
+    pub(crate) fn has(&self, cause: Cause) -> bool {
         !self.of(cause).is_empty()
     }
 
     /// Whether the running client must queue behind others, who would starve under a steady load.
     #[inline]
-    pub fn has_earlier(&self, cause: Cause) -> bool {
+    pub(crate) fn has_earlier(&self, cause: Cause) -> bool {
         self.has(cause) && self.resuming != Some(cause)
     }
 
     /// Whether the role must run in every pass.
     #[inline]
-    pub fn needs_polling(&self, is_paused: bool) -> bool {
+    pub(crate) fn needs_polling(&self, is_paused: bool) -> bool {
         self.has_pace(|pace| match pace {
             Pace::EveryPass => true,
             Pace::AfterPause => !is_paused,
@@ -340,7 +340,7 @@ impl Waits {
 
     /// Whether the core must keep waking up, even if it is idle.
     #[inline]
-    pub fn needs_ticks(&self) -> bool {
+    pub(crate) fn needs_ticks(&self) -> bool {
         self.has_pace(|pace| matches!(pace, Pace::EveryTick))
     }
 
@@ -353,41 +353,41 @@ impl Waits {
 /// The holds that end with an event of the client's own. None may replace a queued hold.
 impl Client {
     #[inline]
-    pub fn hold(&self) -> &Hold {
+    pub(crate) fn hold(&self) -> &Hold {
         &self.waiting.0
     }
 
     /// Delays the next command until all earlier ones are answered.
     #[inline]
-    pub fn await_replies(&mut self) {
+    pub(crate) fn await_replies(&mut self) {
         self.set_hold(Hold::Barrier);
     }
 
-    pub fn await_exec(&mut self) {
+    pub(crate) fn await_exec(&mut self) {
         self.set_hold(Hold::Exec);
     }
 
-    pub fn await_unblocking(&mut self) {
+    pub(crate) fn await_unblocking(&mut self) {
         self.set_hold(Hold::Blocking);
     }
 
     /// Delays the next command until the client has read its output.
-    pub fn await_output(&mut self) {
+    pub(crate) fn await_output(&mut self) {
         self.set_hold(Hold::OutputBackpressure);
     }
 
-    pub fn suspend(&mut self, wait: Wait) {
+    pub(crate) fn suspend(&mut self, wait: Wait) {
         self.set_hold(Hold::Suspended(wait));
     }
 
     /// The state of its suspended command.
     #[inline]
-    pub fn suspended_mut(&mut self) -> Option<&mut Wait> {
+    pub(crate) fn suspended_mut(&mut self) -> Option<&mut Wait> {
         if let Hold::Suspended(wait) = &mut self.waiting.0 { Some(wait) } else { None }
     }
 
     /// The caller must then resume the client or close it.
-    pub fn end_hold(&mut self) {
+    pub(crate) fn end_hold(&mut self) {
         self.set_hold(Hold::None);
     }
 

@@ -110,7 +110,7 @@ pub(crate) struct HttpGuard {
 impl HttpGuard {
     /// If the command `name` is really a line of HTTP, closes the connection without running any
     /// later line. Returns whether it did.
-    pub fn close_if_http(
+    pub(crate) fn close_if_http(
         &mut self,
         ring: &mut Ring,
         client: &mut Client,

@@ -22,20 +22,20 @@ pub(crate) struct BlockedClients {
 
 impl BlockedClients {
     /// Whether no command is blocked and no element is left to return.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.count == 0 && self.undelivered.is_empty()
     }
 
     /// Records that a command has blocked.
     #[inline]
-    pub fn add(&mut self) {
+    pub(crate) fn add(&mut self) {
         self.count += 1;
     }
 
     /// Records the end of a blocked command. Returns whether the client can still get the reply;
     /// if not, its elements are queued to be returned.
     #[inline]
-    pub fn remove(
+    pub(crate) fn remove(
         &mut self,
         ring: &mut Ring,
         connection: Connection,
@@ -56,13 +56,13 @@ impl BlockedClients {
         is_open
     }
 
-    pub fn add_undelivered(&mut self, elements: impl IntoIterator<Item = Undelivered>) {
+    pub(crate) fn add_undelivered(&mut self, elements: impl IntoIterator<Item = Undelivered>) {
         self.undelivered.extend(elements);
     }
 
     /// Adds the return of the undelivered elements to the pass.
     #[inline]
-    pub fn return_undelivered(&mut self, pass: &mut Pass, env: &Env) {
+    pub(crate) fn return_undelivered(&mut self, pass: &mut Pass, env: &Env) {
         if self.undelivered.is_empty() {
             return;
         }

@@ -41,7 +41,7 @@ pub(crate) struct Call {
 }
 
 impl CommandStats {
-    pub fn new(env: &Env) -> Self {
+    pub(crate) fn new(env: &Env) -> Self {
         let mut stats = Self {
             counts: env.shared.observed.new_counts(),
             thresholds: Thresholds::NONE,
@@ -52,7 +52,7 @@ impl CommandStats {
         stats
     }
 
-    pub fn on_settings_changed(&mut self, env: &Env) {
+    pub(crate) fn on_settings_changed(&mut self, env: &Env) {
         env.shared.observed.set(&env.settings);
         self.thresholds = env.shared.observed.thresholds();
         let large = usize::try_from(env.settings.log_request_larger_than);
@@ -60,18 +60,18 @@ impl CommandStats {
     }
 
     #[inline]
-    pub fn counts(&self) -> &NetCounts {
+    pub(crate) fn counts(&self) -> &NetCounts {
         &self.counts
     }
 
     /// Counts a call without timing it.
     #[inline]
-    pub fn count_call(&self, id: CommandId) {
+    pub(crate) fn count_call(&self, id: CommandId) {
         self.counts.call(stat_slot(id, None), true);
     }
 
     #[inline]
-    pub fn begin_call(&self, id: CommandId, argv: &[&[u8]]) -> Call {
+    pub(crate) fn begin_call(&self, id: CommandId, argv: &[&[u8]]) -> Call {
         let stat_slot = stat_slot(id, argv.get(1));
         let is_sampled = brief(id) && self.thresholds.nanos >= ALONE_NANOS_MIN;
         let weight = self.counts.call(stat_slot, is_sampled);
@@ -80,7 +80,7 @@ impl CommandStats {
     }
 
     #[inline]
-    pub fn end_call(
+    pub(crate) fn end_call(
         &self,
         call: &Call,
         session: &Session,
@@ -108,14 +108,25 @@ impl CommandStats {
     }
 
     #[inline]
-    pub fn log_if_large(&self, request_bytes: usize, session: &Session, argv: &[&[u8]], env: &Env) {
+    pub(crate) fn log_if_large(
+        &self,
+        request_bytes: usize,
+        session: &Session,
+        argv: &[&[u8]],
+        env: &Env,
+    ) {
         if request_bytes >= self.large_request_bytes {
             log_command(LogKind::LargeRequest, request_bytes as u64, session, argv, env);
         }
     }
 
     /// Logs the commands of this role's clients that were slow in the engine or had large replies.
-    pub fn log_notable(&self, notable: Vec<(Connection, Notable)>, clients: &Clients, env: &Env) {
+    pub(crate) fn log_notable(
+        &self,
+        notable: Vec<(Connection, Notable)>,
+        clients: &Clients,
+        env: &Env,
+    ) {
         for (connection, Notable { words, nanos, reply_bytes, .. }) in notable {
             // The node runs internal commands on a client's behalf; the client did not send them.
             if words[0].starts_with(RAFT_PREFIX.as_bytes()) {
@@ -135,7 +146,7 @@ impl CommandStats {
 
     /// Periodically samples INFO's instantaneous rates for the whole node.
     #[inline]
-    pub fn sample_rates(&mut self, env: &Env) {
+    pub(crate) fn sample_rates(&mut self, env: &Env) {
         let now_ms = env.now.monotonic_ms;
         if !env.is_first() || now_ms < self.next_sample_ms {
             return;

@@ -43,13 +43,13 @@ pub(crate) type Outcome = Result<Vec<u8>, String>;
 
 impl Confirmations {
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.pending.is_empty()
     }
 
     /// Suspends the client until all nodes enforce the changes that are committed by now.
     #[cold]
-    pub fn start(&mut self, client: &mut Client, reply: Vec<u8>, env: &Env) {
+    pub(crate) fn start(&mut self, client: &mut Client, reply: Vec<u8>, env: &Env) {
         client.suspend(Wait::Confirmation);
         let connection = client.connection;
         let (since_ms, awaited) = (env.now.monotonic_ms, all_members(env));
@@ -58,7 +58,7 @@ impl Confirmations {
     }
 
     /// Notes the last part of a net role's response to any survey. `member` has `nets` such roles.
-    pub fn on_response(&mut self, member: MemberId, id: SurveyId, nets: Stream, env: &Env) {
+    pub(crate) fn on_response(&mut self, member: MemberId, id: SurveyId, nets: Stream, env: &Env) {
         let follows = |change: &Change| change.first_survey.is_some_and(|it| it <= id.number);
         if id.net != env.stream || !self.pending.iter().any(follows) {
             return;
@@ -74,7 +74,7 @@ impl Confirmations {
 
     /// Sends a survey if one is due, and returns the changes whose wait is over.
     #[cold]
-    pub fn advance(
+    pub(crate) fn advance(
         &mut self,
         surveys: &mut Surveys,
         clients: &Clients,

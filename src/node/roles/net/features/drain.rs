@@ -15,23 +15,23 @@ pub(crate) struct Drain {
 }
 
 impl Drain {
-    pub fn begin(&mut self) {
+    pub(crate) fn begin(&mut self) {
         self.is_stopping = true;
     }
 
     #[inline]
-    pub fn is_stopping(&self) -> bool {
+    pub(crate) fn is_stopping(&self) -> bool {
         self.is_stopping
     }
 
-    pub fn on_pass_aborted(&mut self, pass: &Pending) {
+    pub(crate) fn on_pass_aborted(&mut self, pass: &Pending) {
         self.has_failed |= self.is_stopping && !(pass.ended.is_empty() && pass.returned.is_empty());
     }
 
     /// Lets the node exit once this role has no clients and their cleanup `is_committed`. Exiting
     /// earlier would leave their locks held and lose their undelivered elements.
     #[cold]
-    pub fn report_if_done(&mut self, is_committed: bool, clients: &Clients, env: &Env) {
+    pub(crate) fn report_if_done(&mut self, is_committed: bool, clients: &Clients, env: &Env) {
         if !self.is_reported && (is_committed || self.has_failed) && clients.is_empty() {
             self.is_reported = true;
             env.shared.net.drained_nets.fetch_add(1, Release);

@@ -31,24 +31,24 @@ pub(super) struct HeldLines {
 
 impl HeldLines {
     /// The memory that a line takes in addition to its text.
-    pub const LINE_BYTES: usize = size_of::<Line>();
+    pub(crate) const LINE_BYTES: usize = size_of::<Line>();
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.lines.is_empty()
     }
 
-    pub fn push(&mut self, text: Vec<u8>, kind: LineKind, is_queued: bool) {
+    pub(crate) fn push(&mut self, text: Vec<u8>, kind: LineKind, is_queued: bool) {
         self.lines.push_back(Line { text, kind, is_queued, due: None });
     }
 
     /// Makes the latest lines wait for the client's `outstanding` steps.
-    pub fn await_steps(&mut self, outstanding: u32) {
+    pub(crate) fn await_steps(&mut self, outstanding: u32) {
         let due = Some(self.answered + u64::from(outstanding));
         self.lines.iter_mut().rev().take_while(|it| it.due.is_none()).for_each(|it| it.due = due);
     }
 
     /// Adds all calls of the next script. Returns false if there is none.
-    pub fn add_script(&mut self, calls: &[u8]) -> bool {
+    pub(crate) fn add_script(&mut self, calls: &[u8]) -> bool {
         let mut rest = self.lines.range_mut(self.next_script..).enumerate();
         let Some((at, script)) = rest.find(|it| it.1.kind == LineKind::Script) else {
             return false;
@@ -59,13 +59,13 @@ impl HeldLines {
     }
 
     /// Adds calls that may belong to any of the scripts. Returns false if there is none.
-    pub fn add_calls(&mut self, calls: &[u8]) -> bool {
+    pub(crate) fn add_calls(&mut self, calls: &[u8]) -> bool {
         let last = self.lines.iter_mut().rfind(|it| it.kind == LineKind::Script);
         last.map(|script| script.text.extend_from_slice(calls)).is_some()
     }
 
     /// Takes the lines of the next `steps`, each with whether its command has run.
-    pub fn take_steps(&mut self, steps: u32, have_run: bool) -> Vec<(Vec<u8>, bool)> {
+    pub(crate) fn take_steps(&mut self, steps: u32, have_run: bool) -> Vec<(Vec<u8>, bool)> {
         self.answered += u64::from(steps);
         let is_due = |it: &&Line| it.due.is_some_and(|due| due <= self.answered);
         let count = self.lines.iter().take_while(is_due).count();
@@ -73,7 +73,7 @@ impl HeldLines {
     }
 
     /// Takes all lines. `is_committed` is false if the client's EXEC has failed.
-    pub fn take_all(&mut self, is_committed: bool) -> Vec<(Vec<u8>, bool)> {
+    pub(crate) fn take_all(&mut self, is_committed: bool) -> Vec<(Vec<u8>, bool)> {
         self.take(self.lines.len(), |it| is_committed || !it.is_queued || it.due.is_some())
     }
 

@@ -27,7 +27,7 @@ pub(crate) struct MaintenanceNotices(Option<Box<Move>>);
 impl MaintenanceNotices {
     /// Notifies the clients that can be notified now, and reports how many have yet to leave.
     #[cold]
-    pub fn notify_all(
+    pub(crate) fn notify_all(
         &mut self,
         ring: &mut Ring,
         request: Box<Move>,
@@ -59,7 +59,7 @@ impl MaintenanceNotices {
     /// Notifies a pooled connection whose request has just arrived, ahead of the reply. Other
     /// clients would move at once, although that request may start a transaction.
     #[inline]
-    pub fn on_request(&self, ring: &mut Ring, client: &mut Client, env: &Env) {
+    pub(crate) fn on_request(&self, ring: &mut Ring, client: &mut Client, env: &Env) {
         if let Some(request) = &self.0
             && client.session.reads_on_demand()
         {
@@ -67,7 +67,7 @@ impl MaintenanceNotices {
         }
     }
 
-    pub fn end(&mut self) {
+    pub(crate) fn end(&mut self) {
         self.0 = None;
     }
 }

@@ -33,7 +33,12 @@ pub(crate) fn read_keys(client: &mut Client, migration: &Migration, pass: &mut P
 impl MigrateCommands {
     /// Handles the engine's reply in the first or last stage. Returns the reply to MIGRATE if it
     /// has finished.
-    pub fn on_reply(&mut self, client: &mut Client, reply: &[u8], env: &Env) -> Option<Vec<u8>> {
+    pub(crate) fn on_reply(
+        &mut self,
+        client: &mut Client,
+        reply: &[u8],
+        env: &Env,
+    ) -> Option<Vec<u8>> {
         let (connection, protocol) = (client.connection, client.session.protocol);
         let Wait::Migrate(migration) = client.suspended_mut()? else { return None };
         let mut answer = Reply::new(protocol);
@@ -72,7 +77,7 @@ impl MigrateCommands {
 
     /// Handles the end of the second stage. Returns the reply to MIGRATE if it has finished. If the
     /// client has disconnected, its keys are not deleted.
-    pub fn on_sent(
+    pub(crate) fn on_sent(
         &mut self,
         client: Option<&mut Client>,
         sent: Sent,

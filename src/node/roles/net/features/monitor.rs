@@ -63,39 +63,39 @@ pub(crate) struct Monitor {
 }
 
 impl Monitor {
-    pub fn new(env: &Env) -> Self {
+    pub(crate) fn new(env: &Env) -> Self {
         Self { bytes_max: env.shared.ledger.pools().pushes(), ..Self::default() }
     }
 
-    pub fn buffer(&mut self) -> &mut Vec<u8> {
+    pub(crate) fn buffer(&mut self) -> &mut Vec<u8> {
         &mut self.lines
     }
 
     #[inline]
-    pub fn refresh(&mut self, env: &Env) {
+    pub(crate) fn refresh(&mut self, env: &Env) {
         self.has_monitors = env.shared.observed.monitoring.has_monitors();
         self.is_sampling = env.shared.observed.activity.is_wanted(env.now.monotonic_ms);
         self.is_active = self.has_monitors | self.is_sampling;
     }
 
     #[inline]
-    pub fn is_active(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         self.is_active
     }
 
     #[inline]
-    pub fn has_monitors(&self) -> bool {
+    pub(crate) fn has_monitors(&self) -> bool {
         self.has_monitors
     }
 
     #[inline]
-    pub fn is_holding(&self) -> bool {
+    pub(crate) fn is_holding(&self) -> bool {
         !self.held.is_empty()
     }
 
     /// Records a command that has just been run or submitted, unless it is an administrative one.
     #[cold]
-    pub fn record(
+    pub(crate) fn record(
         &mut self,
         client: &Client,
         spec: &'static CommandSpec,
@@ -116,7 +116,12 @@ impl Monitor {
 
     /// Records the commands that a transaction is about to run. Its EXEC must be recorded next.
     #[cold]
-    pub fn record_transaction(&mut self, client: &Client, transaction: &Transaction, env: &Env) {
+    pub(crate) fn record_transaction(
+        &mut self,
+        client: &Client,
+        transaction: &Transaction,
+        env: &Env,
+    ) {
         let mut locals = transaction.asides.iter().peekable();
         let mut commands = transaction.commands.commands();
         let mut database = client.session.database;
@@ -144,19 +149,24 @@ impl Monitor {
 
     /// Shows the commands that a segment answers. `has_run` is false if its pass was never sent.
     #[cold]
-    pub fn on_answered(&mut self, segment: &Segment, has_run: bool) {
+    pub(crate) fn on_answered(&mut self, segment: &Segment, has_run: bool) {
         let Segment { connection, steps, waits: has_blocked, .. } = *segment;
         // The step of a blocked command lasts until it is unblocked.
         self.release(connection, |it| it.take_steps(steps + u32::from(has_blocked), has_run));
     }
 
     /// Shows an EXEC that its client has waited for, and its commands if they have run.
-    pub fn on_exec_reply(&mut self, connection: Connection, is_committed: bool) {
+    pub(crate) fn on_exec_reply(&mut self, connection: Connection, is_committed: bool) {
         self.release(connection, |it| it.take_all(is_committed));
     }
 
     /// Records the calls of one script that this node has run for `client`.
-    pub fn record_script(&mut self, connection: Connection, client: Option<&Client>, lines: &[u8]) {
+    pub(crate) fn record_script(
+        &mut self,
+        connection: Connection,
+        client: Option<&Client>,
+        lines: &[u8],
+    ) {
         let is_local = |it: &&Client| it.remote.is_some_and(|it| it.is_local);
         let held = match client.filter(is_local).and_then(|it| it.session.forwarded_for) {
             Some(id) => self.held.values_mut().find(|it| it.0 == id),
@@ -167,7 +177,7 @@ impl Monitor {
     }
 
     /// Records calls of scripts that another node has run for a client. Empty if some were lost.
-    pub fn record_script_lines(&mut self, connection: Connection, lines: &[u8]) {
+    pub(crate) fn record_script_lines(&mut self, connection: Connection, lines: &[u8]) {
         self.has_lost_lines |= lines.is_empty();
         let is_held = self.held.get_mut(&connection).is_some_and(|it| it.1.add_calls(lines));
         self.count_calls(lines, is_held);
@@ -214,7 +224,7 @@ impl Monitor {
     }
 
     /// Starts or extends the time during which `member` gets this role's lines.
-    pub fn add_watcher(&mut self, member: MemberId, env: &Env) {
+    pub(crate) fn add_watcher(&mut self, member: MemberId, env: &Env) {
         let until_ms = env.now.monotonic_ms + MONITOR_LEASE_MS;
         match self.watchers.iter_mut().find(|watcher| watcher.0 == member) {
             Some(watcher) => watcher.1 = until_ms,
@@ -226,20 +236,20 @@ impl Monitor {
     }
 
     /// Tells the other nodes that they have missed lines, and stops sending them any.
-    pub fn drop_watchers(&mut self, pass: &mut Pass, env: &Env) {
+    pub(crate) fn drop_watchers(&mut self, pass: &mut Pass, env: &Env) {
         for (member, _) in self.watchers.drain(..) {
             env.shared.observed.monitoring.end();
             node_messages::send(&NodeMessage::Monitored(Vec::new()), &[member], pass, env);
         }
     }
 
-    pub fn begin_renewals(&mut self, env: &Env) {
+    pub(crate) fn begin_renewals(&mut self, env: &Env) {
         self.renew_at_ms = Some(env.now.monotonic_ms + MONITOR_LEASE_MS / 5);
     }
 
     /// Asks the other nodes to keep sending their lines, while a client of this role wants them.
     #[inline]
-    pub fn renew_if_due(
+    pub(crate) fn renew_if_due(
         &mut self,
         clients: &Clients,
         surveys: &mut Surveys,
@@ -257,7 +267,7 @@ impl Monitor {
 
     /// Sends the recorded lines to all net roles, and to the members that want them.
     #[inline]
-    pub fn broadcast(&mut self, clients: &Clients, pass: &mut Pass, env: &Env) {
+    pub(crate) fn broadcast(&mut self, clients: &Clients, pass: &mut Pass, env: &Env) {
         if self.is_holding() {
             self.release_stranded(clients);
         }

@@ -47,7 +47,7 @@ pub(crate) struct Resender {
 impl Resender {
     /// Makes up for what this role could not get into the log.
     #[cold]
-    pub fn resend_if_due(
+    pub(crate) fn resend_if_due(
         &mut self,
         clients: &mut Clients,
         monitor: &mut Monitor,

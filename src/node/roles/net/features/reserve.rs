@@ -31,12 +31,12 @@ pub(crate) struct Reserve {
 
 impl Reserve {
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.candidates.is_empty() && self.reserved.is_empty()
     }
 
     /// Precondition: the connection is in `clients`.
-    pub fn add(
+    pub(crate) fn add(
         &mut self,
         ring: &mut Ring,
         connection: Connection,
@@ -54,7 +54,7 @@ impl Reserve {
 
     /// Promotes the candidates that have authenticated, and closes connections that have timed out.
     #[cold]
-    pub fn sweep(&mut self, ring: &mut Ring, clients: &mut Clients, env: &Env) {
+    pub(crate) fn sweep(&mut self, ring: &mut Ring, clients: &mut Clients, env: &Env) {
         let now_ms = env.now.monotonic_ms;
         self.candidates.retain(|connection| {
             let open =

@@ -38,9 +38,9 @@ pub(crate) struct Surveys {
 pub(crate) struct PendingSurvey {
     id: SurveyId,
     /// The client that asked.
-    pub connection: Connection,
-    pub survey: Arc<Survey>,
-    pub findings: Findings,
+    pub(crate) connection: Connection,
+    pub(crate) survey: Arc<Survey>,
+    pub(crate) findings: Findings,
     /// The number of this node's net roles that have not responded.
     missing_nets: usize,
     /// The survey has yet to be sent to the other members.
@@ -52,11 +52,17 @@ pub(crate) struct PendingSurvey {
 
 impl Surveys {
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.pending.is_empty()
     }
 
-    pub fn start(&mut self, connection: Connection, survey: &Survey, scope: Scope, env: &Env) {
+    pub(crate) fn start(
+        &mut self,
+        connection: Connection,
+        survey: &Survey,
+        scope: Scope,
+        env: &Env,
+    ) {
         let id = self.next_id(env);
         let survey = Arc::new(survey.clone());
         for net in &env.mailboxes.nets {
@@ -74,13 +80,13 @@ impl Surveys {
         });
     }
 
-    pub fn next_id(&mut self, env: &Env) -> SurveyId {
+    pub(crate) fn next_id(&mut self, env: &Env) -> SurveyId {
         self.next_number += 1;
         SurveyId { net: env.stream, number: self.next_number }
     }
 
     /// Adds the response of a net role of this node.
-    pub fn on_local_response(&mut self, id: SurveyId, response: Response) {
+    pub(crate) fn on_local_response(&mut self, id: SurveyId, response: Response) {
         if let Some(pending) = self.pending.iter_mut().find(|pending| pending.id == id) {
             pending.findings.add(None, response);
             pending.missing_nets -= 1;
@@ -88,7 +94,7 @@ impl Surveys {
     }
 
     /// Adds a part of the response of another node's net role.
-    pub fn on_response(
+    pub(crate) fn on_response(
         &mut self,
         (member, id): (MemberId, SurveyId),
         response: Response,
@@ -107,7 +113,7 @@ impl Surveys {
 
     /// Sends the next cluster-wide survey if none is in flight, and returns those that are over.
     #[cold]
-    pub fn advance(&mut self, pass: &mut Pass, env: &Env) -> Vec<PendingSurvey> {
+    pub(crate) fn advance(&mut self, pass: &mut Pass, env: &Env) -> Vec<PendingSurvey> {
         let is_late = |pending: &PendingSurvey| env.now.monotonic_ms >= pending.deadline_ms;
         let mut is_busy = false;
         for pending in &mut self.pending {

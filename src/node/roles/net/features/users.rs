@@ -41,7 +41,7 @@ pub(crate) struct Users {
 }
 
 impl Users {
-    pub fn new(env: &Env) -> Self {
+    pub(crate) fn new(env: &Env) -> Self {
         Self {
             current: configured_users(env),
             discovery: env.settings.sentinel_requirepass.as_deref().map(commands::sentinel_users),
@@ -52,18 +52,18 @@ impl Users {
         }
     }
 
-    pub fn for_listener(&self, kind: ListenerKind) -> &Acl {
+    pub(crate) fn for_listener(&self, kind: ListenerKind) -> &Acl {
         self.discovery.as_ref().filter(|_| kind == ListenerKind::Discovery).unwrap_or(&self.current)
     }
 
     /// The view for commands on the client port.
     #[inline]
-    pub fn view<'a>(&'a self, env: &'a Env) -> NodeView<'a> {
+    pub(crate) fn view<'a>(&'a self, env: &'a Env) -> NodeView<'a> {
         env.view(&self.current)
     }
 
     /// Rebuilds the configured users, as long as the cluster has none.
-    pub fn on_settings_changed(&mut self, env: &Env) {
+    pub(crate) fn on_settings_changed(&mut self, env: &Env) {
         if !self.replicated.is_seeded() {
             self.current = configured_users(env);
             self.is_seeding = should_seed(env);
@@ -73,7 +73,7 @@ impl Users {
     /// The next value of [`Env::current_until_ms`]. It follows the raft role's, once this role has
     /// acted on the changes that the node has applied.
     #[inline]
-    pub fn current_until_ms(&self, env: &Env) -> Millis {
+    pub(crate) fn current_until_ms(&self, env: &Env) -> Millis {
         let until_ms = env.shared.raft.current_until_ms.load(Acquire);
         let advances = until_ms > env.current_until_ms
             && !self.has_unchecked_logins
@@ -85,7 +85,7 @@ impl Users {
     /// Redis, all others outlast their passwords. A joining node waits with this, because it passes
     /// through older versions of the users.
     #[inline]
-    pub fn check_logins(&mut self, ring: &mut Ring, clients: &mut Clients, env: &Env) {
+    pub(crate) fn check_logins(&mut self, ring: &mut Ring, clients: &mut Clients, env: &Env) {
         if self.has_unchecked_logins && env.is_serving() {
             self.has_unchecked_logins = false;
             close_revoked(ring, clients, env);
@@ -93,7 +93,13 @@ impl Users {
     }
 
     /// Installs the cluster's changed users and applies them to all clients.
-    pub fn replace(&mut self, ring: &mut Ring, acl: Arc<Acl>, clients: &mut Clients, env: &Env) {
+    pub(crate) fn replace(
+        &mut self,
+        ring: &mut Ring,
+        acl: Arc<Acl>,
+        clients: &mut Clients,
+        env: &Env,
+    ) {
         self.replicated = acl;
         let is_seeded = self.replicated.is_seeded();
         self.current = if is_seeded { Arc::clone(&self.replicated) } else { configured_users(env) };
@@ -122,7 +128,7 @@ impl Users {
 
     /// Proposes the configured users, periodically until the cluster has users.
     #[inline]
-    pub fn propose_seed(&mut self, pass: &mut Pass, env: &Env) {
+    pub(crate) fn propose_seed(&mut self, pass: &mut Pass, env: &Env) {
         // A node that exits without having joined counts as serving while it stops.
         if !self.is_seeding || !env.is_serving() || env.shared.raft.member.load(Relaxed) == 0 {
             return;
@@ -142,7 +148,12 @@ impl Users {
 
     /// The error for a command that the session's restricted user may not run.
     #[cold]
-    pub fn denial(&self, session: &Session, argv: &[&[u8]], env: &Env) -> Option<CommandError> {
+    pub(crate) fn denial(
+        &self,
+        session: &Session,
+        argv: &[&[u8]],
+        env: &Env,
+    ) -> Option<CommandError> {
         if session.forwarded_for.is_some() && protocol::is_checked_on_entry(argv) {
             return None;
         }
@@ -153,7 +164,7 @@ impl Users {
     /// Checks a transaction again at EXEC, since permissions may have changed after its commands
     /// were queued. As in Redis, each denied command gets an error and the others run.
     #[inline]
-    pub fn recheck(&self, session: &Session, queued: Transaction, env: &Env) -> Transaction {
+    pub(crate) fn recheck(&self, session: &Session, queued: Transaction, env: &Env) -> Transaction {
         if queued.aborted || !session.is_restricted || Arc::ptr_eq(&queued.user, &session.user) {
             return queued;
         }
@@ -164,7 +175,7 @@ impl Users {
     }
 
     /// Adds the commands that were denied inside scripts to ACL LOG.
-    pub fn log_script_denials(
+    pub(crate) fn log_script_denials(
         &self,
         denials: Vec<(Connection, ScriptDenial)>,
         clients: &Clients,

@@ -32,13 +32,13 @@ pub(super) struct Deletion {
 }
 
 impl Deletion {
-    pub fn new(argv: Vec<Vec<u8>>, is_delmatch: bool, whole_slot: Option<u16>) -> Self {
+    pub(crate) fn new(argv: Vec<Vec<u8>>, is_delmatch: bool, whole_slot: Option<u16>) -> Self {
         let left = whole_slot.map_or_else(SlotSet::all, |slot| SlotSet::of(slot..=slot));
         Self { argv, is_delmatch, left, interrupted: BTreeMap::new(), deleted: 0, has_run: false }
     }
 
     /// Returns the reply, or sends the command to the owners of the slots that are left.
-    pub fn step(mut self, queue: &mut Queue, topology: &Topology) -> Vec<u8> {
+    pub(crate) fn step(mut self, queue: &mut Queue, topology: &Topology) -> Vec<u8> {
         let owners = topology.owners().into_iter().map(|shard| topology.ownership(shard));
         let owners = Vec::from_iter(owners.filter(|it| it.slots().overlaps(&self.left)));
         if owners.is_empty() {

@@ -33,11 +33,11 @@ const MID_REPLY: Ticket = Ticket(u64::MAX);
 
 /// What is left to do for a client once it is back in the table.
 pub(crate) struct Settled {
-    pub invalidations: Vec<u8>,
+    pub(crate) invalidations: Vec<u8>,
     /// The engine's part of the reply to an EXEC that also has local commands.
-    pub exec_reply: Option<Vec<u8>>,
+    pub(crate) exec_reply: Option<Vec<u8>>,
     /// Its next command was waiting for the replies, which are now complete.
-    pub is_released: bool,
+    pub(crate) is_released: bool,
 }
 
 /// How much may wait for one client in each of its channels, and in its output.
@@ -73,7 +73,7 @@ pub(crate) fn close_if_gone(ring: &mut Ring, client: &mut Client) {
 impl Forwarding {
     /// Ends the blocked command of a client that is being closed. If it has just been served, the
     /// reply still arrives.
-    pub fn cancel_blocked(&mut self, ring: &mut Ring, client: &Client) {
+    pub(crate) fn cancel_blocked(&mut self, ring: &mut Ring, client: &Client) {
         let upstreams = client.plain.iter().flat_map(|plain| &plain.upstreams);
         for upstream in upstreams.filter(|upstream| upstream.in_flight > 0) {
             self.links.multiplexer.hang_up(ring, upstream.channel);
@@ -82,7 +82,7 @@ impl Forwarding {
 
     /// Updates a client's state after [`Self::write_replies`].
     #[inline]
-    pub fn settle(&mut self, ring: &mut Ring, client: &mut Client, env: &Env) -> Settled {
+    pub(crate) fn settle(&mut self, ring: &mut Ring, client: &mut Client, env: &Env) -> Settled {
         let is_exec = *client.hold() == Hold::Exec;
         let (plain, context) = self.context(ring, client, env);
         let is_done = plain.is_busy && plain.queue.is_empty();
@@ -133,7 +133,7 @@ impl Forwarding {
 
     /// Writes the replies whose turn has come, and pauses the channels that are too far ahead.
     #[inline]
-    pub fn write_replies(
+    pub(crate) fn write_replies(
         &mut self,
         ring: &mut Ring,
         client: &mut Client,
@@ -205,7 +205,7 @@ impl Forwarding {
     }
 
     /// Sends one invalidation message to a client, or to its redirect target.
-    pub fn invalidate(
+    pub(crate) fn invalidate(
         &self,
         ring: &mut Ring,
         connection: Connection,

@@ -121,7 +121,7 @@ impl Forwarding {
     /// Returns whether the client's commands are forwarded. Once they are, that does not change
     /// with the setting, since the client would not follow a redirect.
     #[inline]
-    pub fn adopt(&mut self, client: &mut Client, env: &Env) -> bool {
+    pub(crate) fn adopt(&mut self, client: &mut Client, env: &Env) -> bool {
         let session = &mut client.session;
         if client.plain.is_none()
             && !session.is_direct
@@ -142,7 +142,7 @@ impl Forwarding {
     }
 
     /// Decides on a request that the entry node runs itself.
-    pub fn check_local(
+    pub(crate) fn check_local(
         &mut self,
         client: &mut Client,
         Request { spec, argv, .. }: Request<'_>,
@@ -164,7 +164,7 @@ impl Forwarding {
     }
 
     /// A subscription ends only after the messages that any shard has already acknowledged.
-    pub fn check_unsubscribe(
+    pub(crate) fn check_unsubscribe(
         &mut self,
         ring: &mut Ring,
         client: &mut Client,
@@ -202,7 +202,7 @@ impl Forwarding {
     }
 
     /// An EVALSHA waits until its script has been copied to its shard.
-    pub fn check_script(
+    pub(crate) fn check_script(
         &mut self,
         ring: &mut Ring,
         client: &mut Client,
@@ -224,7 +224,7 @@ impl Forwarding {
 
     /// Decides whether a request may be sent now, and if so, reserves its memory.
     #[inline]
-    pub fn check_start(
+    pub(crate) fn check_start(
         &mut self,
         (ring, client): (&Ring, &mut Client),
         request: Request<'_>,
@@ -308,7 +308,7 @@ impl Forwarding {
 
     /// Sends a request. The error is the reply to a WATCH that spans slots.
     #[inline]
-    pub fn start(
+    pub(crate) fn start(
         &mut self,
         ring: &mut Ring,
         client: &mut Client,
@@ -395,7 +395,7 @@ impl Forwarding {
     }
 
     /// Takes over a command that blocked on this node before it forwarded, and must now run again.
-    pub fn take_over_blocked(
+    pub(crate) fn take_over_blocked(
         &mut self,
         ring: &mut Ring,
         client: &mut Client,
@@ -420,7 +420,7 @@ impl Forwarding {
     }
 
     /// Starts a local command of a pending EXEC, and returns true, if it covers all shards.
-    pub fn start_queued(
+    pub(crate) fn start_queued(
         &mut self,
         ring: &mut Ring,
         client: &mut Client,
@@ -438,7 +438,7 @@ impl Forwarding {
     }
 
     /// Sends a plain client's changed session to all shards. Its next reply waits for that.
-    pub fn sync_session(&mut self, ring: &mut Ring, client: &mut Client, env: &Env) {
+    pub(crate) fn sync_session(&mut self, ring: &mut Ring, client: &mut Client, env: &Env) {
         let (plain, context) = self.context(ring, client, env);
         plain.desync();
         server::sync_all(&mut plain.queue, &context.forwarding.topology);
@@ -446,7 +446,7 @@ impl Forwarding {
     }
 
     /// Updates a client's part in the limits, and frees what it has reserved but not used.
-    pub fn recount(&mut self, ring: &mut Ring, client: &mut Client, env: &Env) {
+    pub(crate) fn recount(&mut self, ring: &mut Ring, client: &mut Client, env: &Env) {
         let (plain, context) = self.context(ring, client, env);
         plain.report(context);
     }

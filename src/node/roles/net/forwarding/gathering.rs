@@ -40,11 +40,11 @@ struct Turn {
 
 /// The bytes of a client's replies, after some have been written to its output.
 pub(super) struct Progress {
-    pub gathered: usize,
-    pub written: usize,
-    pub queued: usize,
+    pub(crate) gathered: usize,
+    pub(crate) written: usize,
+    pub(crate) queued: usize,
     /// It has too much output left to read.
-    pub is_behind: bool,
+    pub(crate) is_behind: bool,
 }
 
 impl Gathering {

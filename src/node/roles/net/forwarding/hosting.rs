@@ -30,8 +30,8 @@ const RECENT_MS: Millis = 50;
 /// A reply with popped elements that waits for a sign of life.
 pub(crate) struct Withheld {
     link: Connection,
-    pub channel: Connection,
-    pub served: Served,
+    pub(crate) channel: Connection,
+    pub(crate) served: Served,
     _charge: Charge,
 }
 
@@ -66,7 +66,13 @@ impl Forwarding {
     }
 
     /// Logs the end of a session, unless it may continue on another node. Returns whether it may.
-    pub fn detach(&self, client: &Client, is_stopping: bool, pass: &mut Pass, env: &Env) -> bool {
+    pub(crate) fn detach(
+        &self,
+        client: &Client,
+        is_stopping: bool,
+        pass: &mut Pass,
+        env: &Env,
+    ) -> bool {
         let Some(numbering) = client.numbering.as_ref().filter(|it| it.is_logged) else {
             return false;
         };
@@ -82,7 +88,7 @@ impl Forwarding {
 
     /// Returns the outcome of a blocked command, unless it must wait for the entry node.
     #[inline(never)]
-    pub fn screen(
+    pub(crate) fn screen(
         &mut self,
         ring: &mut Ring,
         client: Option<&Client>,
@@ -116,7 +122,7 @@ impl Forwarding {
         Some(served)
     }
 
-    pub fn take_withheld(&mut self, link: Connection) -> Vec<Withheld> {
+    pub(crate) fn take_withheld(&mut self, link: Connection) -> Vec<Withheld> {
         self.withheld.extract_if(.., |it| it.link == link).collect()
     }
 }

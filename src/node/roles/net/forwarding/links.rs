@@ -52,7 +52,7 @@ struct Accepted {
 }
 
 pub(crate) struct Links {
-    pub multiplexer: Multiplexer,
+    pub(crate) multiplexer: Multiplexer,
     all: HashMap<Connection, Link, RandomState>,
     /// The link for new channels to each shard.
     current: BTreeMap<ShardId, Connection>,
@@ -60,13 +60,13 @@ pub(crate) struct Links {
     /// Holds at most one result for each shard.
     dialed: (flume::Sender<Dialed>, flume::Receiver<Dialed>),
     /// The closed links that still have their channels, with the names of inbound ones.
-    pub closed: Vec<(Connection, Option<u64>)>,
+    pub(crate) closed: Vec<(Connection, Option<u64>)>,
     /// The keepalive connections whose handshake has yet to be sent.
     unlent: Vec<Connection>,
     /// The last name of a link or session. Each role counts up from a random number.
     last_name: u64,
     /// Counts the changes of `current`, and the other reasons to start new rounds.
-    pub version: u64,
+    pub(crate) version: u64,
 }
 
 struct Link {
@@ -102,51 +102,51 @@ enum Peer {
 
 /// A shard that is needed, but has no link.
 pub(crate) struct Missing {
-    pub since_ms: Millis,
+    pub(crate) since_ms: Millis,
     /// Why the last attempt has failed.
-    pub failure: Option<String>,
+    pub(crate) failure: Option<String>,
     /// `None` during an attempt.
     next_dial_ms: Option<Millis>,
 }
 
 impl Links {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let (multiplexer, all, current, missing, closed, unlent) = Default::default();
         let (dialed, last_name) = (flume::unbounded(), random_id() as u64 >> 1);
         Self { multiplexer, all, current, missing, dialed, closed, unlent, last_name, version: 0 }
     }
 
     #[inline]
-    pub fn contains(&self, connection: Connection) -> bool {
+    pub(crate) fn contains(&self, connection: Connection) -> bool {
         self.all.contains_key(&connection)
     }
 
-    pub fn has_inbound(&self) -> bool {
+    pub(crate) fn has_inbound(&self) -> bool {
         self.all.values().any(|link| matches!(link.peer, Peer::Entry(_)))
     }
 
     /// Whether the other side has logged in, and may therefore open channels.
-    pub fn is_inbound(&self, link: Connection) -> bool {
+    pub(crate) fn is_inbound(&self, link: Connection) -> bool {
         link == LOOPBACK || self.all.get(&link).is_some_and(|it| matches!(it.peer, Peer::Entry(_)))
     }
 
-    pub fn is_retired(&self, link: Connection) -> bool {
+    pub(crate) fn is_retired(&self, link: Connection) -> bool {
         link != LOOPBACK && self.all.get(&link).is_none_or(|link| link.is_retired)
     }
 
     /// The link to another shard. If there is none, one is opened in the background.
-    pub fn to(&mut self, shard: ShardId, env: &Env) -> Result<Connection, &Missing> {
+    pub(crate) fn to(&mut self, shard: ShardId, env: &Env) -> Result<Connection, &Missing> {
         let since_ms = env.now.monotonic_ms;
         let new = Missing { since_ms, failure: None, next_dial_ms: Some(since_ms) };
         self.current.get(&shard).copied().ok_or_else(|| &*self.missing.entry(shard).or_insert(new))
     }
 
-    pub fn name_of(&self, link: Connection) -> Option<u64> {
+    pub(crate) fn name_of(&self, link: Connection) -> Option<u64> {
         self.all.get(&link)?.name
     }
 
     /// Names a new session, unless it is on this node.
-    pub fn name_session(&mut self, link: Connection) -> Option<Names> {
+    pub(crate) fn name_session(&mut self, link: Connection) -> Option<Names> {
         self.last_name += 1;
         Some(Names { link: self.name_of(link)?, session: self.last_name })
     }
@@ -157,7 +157,7 @@ impl Links {
         self.all.insert(connection, link);
     }
 
-    pub fn accept_keepalive(&mut self, connection: Connection, session: &Session) {
+    pub(crate) fn accept_keepalive(&mut self, connection: Connection, session: &Session) {
         let address = session.shown(session.peer);
         self.all.insert(connection, Link::new(Peer::KeepaliveTo(None), address, None));
         self.unlent.push(connection);
@@ -166,7 +166,7 @@ impl Links {
     /// Hands new connections to the keepalive thread. This cannot wait for a tick, because a link's
     /// first request may be the slow one.
     #[inline]
-    pub fn lend_keepalives(&mut self, ring: &mut Ring, env: &Env) {
+    pub(crate) fn lend_keepalives(&mut self, ring: &mut Ring, env: &Env) {
         self.unlent.retain(|connection| {
             match self.all.get_mut(connection).map(|it| &mut it.peer) {
                 Some(_) if ring.queued_bytes(*connection) > 0 => true,
@@ -181,7 +181,7 @@ impl Links {
     }
 
     /// Starts the attempts that are due. Returns a new link, and the input that it already has.
-    pub fn connect(
+    pub(crate) fn connect(
         &mut self,
         ring: &mut Ring,
         topology: &Topology,
@@ -230,7 +230,7 @@ impl Links {
         None
     }
 
-    pub fn note_input(&mut self, link: Connection, now_ms: Millis) {
+    pub(crate) fn note_input(&mut self, link: Connection, now_ms: Millis) {
         let Some(link) = self.all.get_mut(&link) else { return };
         (link.silent_ms, link.heard_at_ms) = (0, now_ms);
         if let Peer::KeepaliveOf(main) = link.peer {
@@ -239,12 +239,12 @@ impl Links {
     }
 
     /// `None` if the link is closed.
-    pub fn heard_at_ms(&self, link: Connection) -> Option<Millis> {
+    pub(crate) fn heard_at_ms(&self, link: Connection) -> Option<Millis> {
         self.all.get(&link).map(|link| link.heard_at_ms)
     }
 
     /// A host pings before it sends popped elements, and waits for an answer.
-    pub fn on_ping(&mut self, ring: &mut Ring, link: Connection) {
+    pub(crate) fn on_ping(&mut self, ring: &mut Ring, link: Connection) {
         if !self.is_inbound(link) && self.name_of(link).is_some() {
             self.multiplexer.ping(ring, link);
         }
@@ -252,21 +252,21 @@ impl Links {
 
     /// The links from nodes that have been silent for two election timeouts, which is when the
     /// blocked clients of a member are skipped.
-    pub fn silent(&self, env: &Env) -> Vec<Connection> {
+    pub(crate) fn silent(&self, env: &Env) -> Vec<Connection> {
         let limit_ms = 2 * (env.settings.election_timeout.as_millis() as u64).max(TICK_MS);
         let silent = self.all.iter().filter(|(_, it)| it.silent_ms > limit_ms);
         silent.filter(|(_, it)| matches!(it.peer, Peer::Entry(_))).map(|(link, _)| *link).collect()
     }
 
     /// Opens no further channels on a link.
-    pub fn retire(&mut self, link: Connection) {
+    pub(crate) fn retire(&mut self, link: Connection) {
         self.all.entry(link).and_modify(|link| link.is_retired = true);
         self.current.retain(|_, current| *current != link);
         self.version += 1;
     }
 
     /// Asks the other nodes to forward elsewhere.
-    pub fn retire_inbound(&mut self, ring: &mut Ring) {
+    pub(crate) fn retire_inbound(&mut self, ring: &mut Ring) {
         for (connection, link) in &mut self.all {
             if matches!(link.peer, Peer::Entry(_)) && !std::mem::replace(&mut link.is_retired, true)
             {
@@ -275,13 +275,13 @@ impl Links {
         }
     }
 
-    pub fn close_if_done(&self, ring: &mut Ring, link: Connection) {
+    pub(crate) fn close_if_done(&self, ring: &mut Ring, link: Connection) {
         if self.is_retired(link) && !self.is_inbound(link) && self.multiplexer.is_unused(link) {
             ring.close(link);
         }
     }
 
-    pub fn on_closed(&mut self, link: Connection) {
+    pub(crate) fn on_closed(&mut self, link: Connection) {
         if let Some(Link { peer, name, .. }) = self.all.remove(&link) {
             self.retire(link);
             self.closed.push((link, name.filter(|_| matches!(peer, Peer::Entry(_)))));
@@ -289,7 +289,7 @@ impl Links {
     }
 
     /// Pings, and closes the links to nodes that are silent or have lost their permission.
-    pub fn tick(&mut self, ring: &mut Ring, topology: &Topology, users: &Acl, env: &Env) {
+    pub(crate) fn tick(&mut self, ring: &mut Ring, topology: &Topology, users: &Acl, env: &Env) {
         let timeout_ms =
             (env.settings.no_leader_timeout.as_millis() as u64).max(REPORTED_SILENCE_MS);
         for connection in Vec::from_iter(self.all.keys().copied()) {

@@ -20,7 +20,7 @@ const LOCKOUT: CommandError = CommandError::text(
 impl Forwarding {
     /// Checks a command for all shards. An invalid one passes, and gets its usual error later.
     #[cold]
-    pub fn check_lockout(
+    pub(crate) fn check_lockout(
         &self,
         argv: &[&[u8]],
         users: &Acl,

@@ -81,17 +81,17 @@ const POLL_MS: Millis = 2;
 /// A net role has this from the moment that its shard first serves plain clients.
 pub(crate) struct Forwarding {
     topology: Topology,
-    pub links: Links,
+    pub(crate) links: Links,
     /// The client of each upstream's channel.
-    pub clients: HashMap<Connection, Connection, RandomState>,
+    pub(crate) clients: HashMap<Connection, Connection, RandomState>,
     /// New links that are still in the client table.
-    pub upgraded: Vec<Connection>,
+    pub(crate) upgraded: Vec<Connection>,
     /// Channels that have yet to be closed.
     unused: Vec<Connection>,
     /// The same for those whose client has left during a blocking pop.
     undelivered: Vec<Connection>,
     orphans: Vec<takeover::Orphan>,
-    pub withheld: Vec<hosting::Withheld>,
+    pub(crate) withheld: Vec<hosting::Withheld>,
     /// The clients that wait for a time, a link or a new slot map.
     polled: Vec<Connection>,
     /// The size of all clients' queues, and when a large request last entered one.
@@ -99,7 +99,7 @@ pub(crate) struct Forwarding {
     admitted_ms: Millis,
     /// When a shard last became unreachable.
     outage_at_ms: Millis,
-    pub gathering: Gathering,
+    pub(crate) gathering: Gathering,
     awaited_by_large: Awaited,
     awaited_by_merges: Awaited,
     /// The size of the invalidations that other net roles have yet to deliver.
@@ -108,7 +108,7 @@ pub(crate) struct Forwarding {
     next_tick_ms: Millis,
     next_loans_ms: Millis,
     /// Channels may have work that no event announces.
-    pub is_due: bool,
+    pub(crate) is_due: bool,
     /// Buffers for reuse.
     flushed: Flushed,
 }
@@ -117,14 +117,14 @@ pub(crate) struct Forwarding {
 #[derive(Default)]
 pub(crate) struct Flushed {
     /// The channels that have sent all their output.
-    pub drained: Vec<Connection>,
+    pub(crate) drained: Vec<Connection>,
     /// What local channels have sent to each other.
-    pub loopback: Vec<u8>,
+    pub(crate) loopback: Vec<u8>,
 }
 
 impl Forwarding {
     /// Adopts a new state of the shard.
-    pub fn update(this: &mut Option<Box<Self>>, shard: &Arc<Shard>, env: &Env) {
+    pub(crate) fn update(this: &mut Option<Box<Self>>, shard: &Arc<Shard>, env: &Env) {
         if this.is_none() && !shard.layout().is_plain() {
             return;
         }
@@ -168,32 +168,32 @@ impl Forwarding {
     }
 
     #[inline]
-    pub fn is_link(&self, connection: Connection) -> bool {
+    pub(crate) fn is_link(&self, connection: Connection) -> bool {
         self.links.contains(connection)
     }
 
     /// Whether other nodes may still send requests here.
-    pub fn has_inbound_links(&self) -> bool {
+    pub(crate) fn has_inbound_links(&self) -> bool {
         self.links.has_inbound()
     }
 
-    pub fn has_waiting_clients(&self) -> bool {
+    pub(crate) fn has_waiting_clients(&self) -> bool {
         !self.polled.is_empty() || self.gathering.has_waiting()
     }
 
     /// Whether large requests must wait for earlier ones to be answered. One passes now and then,
     /// in case the memory belongs to clients that do not read, whom only a full pool disconnects.
-    pub fn is_congested(&self, env: &Env) -> bool {
+    pub(crate) fn is_congested(&self, env: &Env) -> bool {
         let (ledger, nets) = (&env.shared.ledger, env.mailboxes.nets.len());
         4 * nets * self.queued_bytes > ledger.room(Pool::Clients)
             && env.now.monotonic_ms < self.admitted_ms + STALL_MS
     }
 
-    pub fn on_link_closed(&mut self, link: Connection) {
+    pub(crate) fn on_link_closed(&mut self, link: Connection) {
         self.links.on_closed(link);
     }
 
-    pub fn on_client_closed(&mut self, client: &mut Client, env: &Env) {
+    pub(crate) fn on_client_closed(&mut self, client: &mut Client, env: &Env) {
         if client.remote.is_some() {
             env.shared.net.remote_sessions.fetch_sub(1, Relaxed);
         }
@@ -227,13 +227,13 @@ impl Forwarding {
     }
 
     #[inline]
-    pub fn layout(&self) -> Layout {
+    pub(crate) fn layout(&self) -> Layout {
         self.topology.layout
     }
 
     /// Splits a client into its forwarding state and what that works with.
     #[inline]
-    pub fn context<'a>(
+    pub(crate) fn context<'a>(
         &'a mut self,
         ring: &'a mut Ring,
         client: &'a mut Client,
@@ -245,12 +245,22 @@ impl Forwarding {
     }
 
     /// The next link that has just been connected, and its first input.
-    pub fn next_connected(&mut self, ring: &mut Ring, env: &Env) -> Option<(Connection, Vec<u8>)> {
+    pub(crate) fn next_connected(
+        &mut self,
+        ring: &mut Ring,
+        env: &Env,
+    ) -> Option<(Connection, Vec<u8>)> {
         self.links.connect(ring, &self.topology, env).inspect(|_| self.next_poll_ms = 0)
     }
 
     /// Does the periodic work of the links. Returns whether it was due.
-    pub fn tick(&mut self, ring: &mut Ring, users: &Users, drain: &Drain, env: &Env) -> bool {
+    pub(crate) fn tick(
+        &mut self,
+        ring: &mut Ring,
+        users: &Users,
+        drain: &Drain,
+        env: &Env,
+    ) -> bool {
         if !remote::can_serve(env) || drain.is_stopping() {
             self.links.retire_inbound(ring);
         }
@@ -265,7 +275,7 @@ impl Forwarding {
 
     /// Refuses the blocked commands of entry nodes that are silent, so that their workers take no
     /// more jobs. A node that was only busy sends them again. Returns the sessions to unblock.
-    pub fn recall_blocked(&self, clients: &mut Clients, env: &Env) -> Vec<u64> {
+    pub(crate) fn recall_blocked(&self, clients: &mut Clients, env: &Env) -> Vec<u64> {
         let mut sessions = Vec::new();
         let silent = self.links.silent(env).into_iter();
         for channel in silent.flat_map(|link| self.links.multiplexer.channels_of(link)) {
@@ -278,7 +288,7 @@ impl Forwarding {
     }
 
     /// Takes the clients to poll, if a poll is due and any client is waiting.
-    pub fn take_polled(&mut self, now_ms: Millis) -> Option<Vec<Connection>> {
+    pub(crate) fn take_polled(&mut self, now_ms: Millis) -> Option<Vec<Connection>> {
         if now_ms < self.next_poll_ms {
             return None;
         }
@@ -287,7 +297,7 @@ impl Forwarding {
     }
 
     /// Returns `None` if no channel has work. Hand the result back to [`Self::reuse`].
-    pub fn flush(&mut self, ring: &mut Ring, window: &Window, env: &Env) -> Option<Flushed> {
+    pub(crate) fn flush(&mut self, ring: &mut Ring, window: &Window, env: &Env) -> Option<Flushed> {
         self.unused.drain(..).for_each(|channel| ring.close(channel));
         while let Some(channel) = self.undelivered.pop() {
             // A command that has not been sent completely must not run now.
@@ -312,7 +322,7 @@ impl Forwarding {
         Some(flushed)
     }
 
-    pub fn reuse(&mut self, mut flushed: Flushed) {
+    pub(crate) fn reuse(&mut self, mut flushed: Flushed) {
         flushed.drained.clear();
         flushed.loopback.clear();
         flushed.loopback.shrink_to(LOOPBACK_KEPT_BYTES_MAX);
@@ -320,7 +330,7 @@ impl Forwarding {
     }
 
     /// Notes whether there is more work after this many rounds of flushing.
-    pub fn end_turn(&mut self, rounds: usize, waits: &Waits) {
+    pub(crate) fn end_turn(&mut self, rounds: usize, waits: &Waits) {
         // The replies that have just arrived may have made room.
         let may_resume = rounds > 0 && waits.has(Cause::Gathering)
             || self.awaited_by_large.has_shrunk && waits.has(Cause::Forwarding);
@@ -328,7 +338,7 @@ impl Forwarding {
     }
 
     /// Whether it is time to offer loans to the queued clients.
-    pub fn take_loans_due(&mut self, now_ms: Millis) -> bool {
+    pub(crate) fn take_loans_due(&mut self, now_ms: Millis) -> bool {
         let is_due = now_ms >= self.next_loans_ms;
         if is_due {
             self.next_loans_ms = now_ms + CHECK_MS;
@@ -337,12 +347,18 @@ impl Forwarding {
     }
 
     /// Whether a shard has ceased to be awaited under the limit of this queue, since the last call.
-    pub fn take_freed_shards(&mut self, cause: Cause) -> bool {
+    pub(crate) fn take_freed_shards(&mut self, cause: Cause) -> bool {
         self.awaited(cause).is_some_and(|it| std::mem::take(&mut it.has_shrunk))
     }
 
     /// Whether a queued client may pass the limit, because nobody awaits its shards, or by a loan.
-    pub fn lets_pass(&mut self, ring: &Ring, client: &Client, cause: Cause, env: &Env) -> bool {
+    pub(crate) fn lets_pass(
+        &mut self,
+        ring: &Ring,
+        client: &Client,
+        cause: Cause,
+        env: &Env,
+    ) -> bool {
         self.awaited(cause).zip(client.plain.as_ref()).is_some_and(|(awaited, plain)| {
             awaited.lets_pass(plain.needed)
                 || loans::offer(ring, client, plain.wanted_bytes, env).is_some()

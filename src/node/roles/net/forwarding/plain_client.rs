@@ -30,11 +30,11 @@ const SHORT_REPLY_BYTES: usize = 128;
 
 /// Everything outside a [`PlainClient`] that it works with.
 pub(crate) struct Context<'a> {
-    pub ring: &'a mut Ring,
-    pub forwarding: &'a mut Forwarding,
-    pub connection: Connection,
-    pub session: &'a Session,
-    pub env: &'a Env,
+    pub(crate) ring: &'a mut Ring,
+    pub(crate) forwarding: &'a mut Forwarding,
+    pub(crate) connection: Connection,
+    pub(crate) session: &'a Session,
+    pub(crate) env: &'a Env,
 }
 
 impl PlainClient {
@@ -335,7 +335,7 @@ impl PlainClient {
     }
 
     /// Notes the end of a channel. `is_leaving` says that the client is blocked and being closed.
-    pub fn on_channel_ended(
+    pub(crate) fn on_channel_ended(
         &mut self,
         context: &mut Context<'_>,
         channel: Connection,
@@ -404,7 +404,7 @@ impl PlainClient {
     }
 
     /// Keeps the remote sessions of a tracking client on nodes that send invalidations.
-    pub fn tend_tracking(&mut self, context: &mut Context<'_>) {
+    pub(crate) fn tend_tracking(&mut self, context: &mut Context<'_>) {
         if !self.is_busy {
             self.begin_round(context);
         }

@@ -38,7 +38,7 @@ pub(crate) enum Plan {
 
 impl Plan {
     #[inline]
-    pub fn of(
+    pub(crate) fn of(
         request: Request<'_>,
         route: Route,
         session: &Session,
@@ -65,7 +65,7 @@ impl Plan {
 
     /// The plan for a client whose forwarded requests are still in flight.
     #[inline]
-    pub fn while_busy(self, spec: &CommandSpec, session: &Session) -> Self {
+    pub(crate) fn while_busy(self, spec: &CommandSpec, session: &Session) -> Self {
         match self {
             Self::Local if spec.forward == Forward::Message && session.transaction.is_none() => {
                 Self::PublishLater
@@ -113,7 +113,12 @@ impl Plan {
 
     /// At least the memory that splitting the request adds.
     #[inline]
-    pub fn added_bytes(self, request: Request<'_>, session: &Session, layout: Layout) -> usize {
+    pub(crate) fn added_bytes(
+        self,
+        request: Request<'_>,
+        session: &Session,
+        layout: Layout,
+    ) -> usize {
         match (self, &session.transaction) {
             (Self::Split, None) => split::added_bytes(request.spec, request.argv),
             (Self::Exec(Route::CrossSlot), Some(it)) => transactions::added_bytes(it, layout),
@@ -150,7 +155,7 @@ impl Plan {
     }
 
     /// The error for a command that cannot be part of a transaction.
-    pub fn check_queued(self, layout: Layout) -> Result<(), CommandError> {
+    pub(crate) fn check_queued(self, layout: Layout) -> Result<(), CommandError> {
         const ALL_SHARDS: CommandError =
             CommandError::text("ERR this command runs on all shards; send it outside MULTI");
         match self {

@@ -75,11 +75,11 @@ fn stamp(client: &Client, topology: &Topology) -> Stamp {
 
 /// The parts of the role that a remote session's subcommands use.
 pub(crate) struct Host<'a> {
-    pub pass: &'a mut Pass,
-    pub users: &'a Users,
-    pub stats: &'a CommandStats,
-    pub databases: usize,
-    pub env: &'a Env,
+    pub(crate) pass: &'a mut Pass,
+    pub(crate) users: &'a Users,
+    pub(crate) stats: &'a CommandStats,
+    pub(crate) databases: usize,
+    pub(crate) env: &'a Env,
 }
 
 impl Host<'_> {
@@ -113,7 +113,7 @@ impl RemoteSession {
 impl Forwarding {
     /// Decides whether a remote session's request proceeds like that of any client.
     #[inline]
-    pub fn check_remote(
+    pub(crate) fn check_remote(
         &self,
         remote: RemoteSession,
         route: impl FnOnce() -> Route,
@@ -129,7 +129,7 @@ impl Forwarding {
     }
 
     /// Runs a subcommand of RAFT.FORWARD. Returns its immediate reply, which may be empty.
-    pub fn run_subcommand(
+    pub(crate) fn run_subcommand(
         &self,
         ring: &mut Ring,
         client: &mut Client,

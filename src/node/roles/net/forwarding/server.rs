@@ -46,7 +46,7 @@ pub(crate) enum Operation {
 }
 
 impl Operation {
-    pub fn of(spec: &'static CommandSpec, argv: &[&[u8]], env: &Env) -> Option<Self> {
+    pub(crate) fn of(spec: &'static CommandSpec, argv: &[&[u8]], env: &Env) -> Option<Self> {
         let (argv, scope) = split_scope(argv);
         let (subcommand, arguments) = resolve(spec, &argv[1..]).ok()?;
         let is_standalone = || env.settings.shared().get("cluster-enabled") == "no";
@@ -81,11 +81,11 @@ impl Operation {
     }
 
     /// Whether running it on one shard alone would make the shards differ.
-    pub fn needs_all_shards(self) -> bool {
+    pub(crate) fn needs_all_shards(self) -> bool {
         matches!(self, Self::Change | Self::ScriptFlush)
     }
 
-    pub fn start(self, argv: &[&[u8]], queue: &mut Queue, topology: &mut Topology) {
+    pub(crate) fn start(self, argv: &[&[u8]], queue: &mut Queue, topology: &mut Topology) {
         type Merge = fn(&[Vec<u8>]) -> Vec<u8>;
         let (kind, merge): (Kind, Merge) = match self {
             Self::Change => return changes::start(argv, queue, topology),

@@ -89,13 +89,18 @@ pub(super) fn split(
 
 impl Combine {
     /// Precondition: there is a reply.
-    pub fn apply(&self, replies: &[impl AsRef<[u8]>], is_write: bool) -> Vec<u8> {
+    pub(crate) fn apply(&self, replies: &[impl AsRef<[u8]>], is_write: bool) -> Vec<u8> {
         let mut output = Vec::new();
         self.append(replies, is_write, &mut output);
         output
     }
 
-    pub fn append(&self, replies: &[impl AsRef<[u8]>], is_write: bool, output: &mut Vec<u8>) {
+    pub(crate) fn append(
+        &self,
+        replies: &[impl AsRef<[u8]>],
+        is_write: bool,
+        output: &mut Vec<u8>,
+    ) {
         let all = replies.iter().map(AsRef::as_ref);
         match self {
             _ if let Some(error) = failure(replies, is_write) => output.extend(error),

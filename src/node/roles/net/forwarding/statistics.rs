@@ -49,7 +49,7 @@ pub(crate) enum Statistics {
 }
 
 impl Statistics {
-    pub fn start(self, argv: &[&[u8]], queue: &mut Queue, topology: &Topology) {
+    pub(crate) fn start(self, argv: &[&[u8]], queue: &mut Queue, topology: &Topology) {
         let Self::Log(time_at) = self else { return info(argv, queue, topology) };
         let wanted = argv.get(2).and_then(|it| parse_integer(it)).unwrap_or(ENTRIES_DEFAULT);
         let count = push_all(Kind::Optional, argv, queue, topology);

@@ -68,7 +68,7 @@ pub(super) fn with_argv<T>(command: &Command<'_>, run: impl FnOnce(&[&[u8]]) -> 
 
 impl Forwarding {
     /// Returns false if the transaction can run on any shard, and is therefore not forwarded.
-    pub fn start_transaction(
+    pub(crate) fn start_transaction(
         &mut self,
         ring: &mut Ring,
         client: &mut Client,

@@ -42,25 +42,25 @@ use super::pass::Pass;
 /// The state of the checks.
 #[derive(Default)]
 pub(crate) struct Gate {
-    pub pause: ClientPause,
-    pub sharding: Sharding,
-    pub throttle: Throttle,
-    pub publishers: Publishers,
-    pub outage: Outage,
-    pub room: Room,
-    pub script_reads: ScriptReads,
+    pub(crate) pause: ClientPause,
+    pub(crate) sharding: Sharding,
+    pub(crate) throttle: Throttle,
+    pub(crate) publishers: Publishers,
+    pub(crate) outage: Outage,
+    pub(crate) room: Room,
+    pub(crate) script_reads: ScriptReads,
 }
 
 /// The other parts of the role that checks consult.
 pub(crate) struct Context<'a> {
-    pub ring: &'a mut Ring,
-    pub pass: &'a mut Pass,
-    pub forwarding: &'a mut Option<Box<Forwarding>>,
-    pub waits: &'a Waits,
-    pub users: &'a Users,
-    pub pool: &'a ClientsPool,
-    pub drain: &'a Drain,
-    pub env: &'a Env,
+    pub(crate) ring: &'a mut Ring,
+    pub(crate) pass: &'a mut Pass,
+    pub(crate) forwarding: &'a mut Option<Box<Forwarding>>,
+    pub(crate) waits: &'a Waits,
+    pub(crate) users: &'a Users,
+    pub(crate) pool: &'a ClientsPool,
+    pub(crate) drain: &'a Drain,
+    pub(crate) env: &'a Env,
 }
 
 impl Context<'_> {
@@ -131,7 +131,7 @@ pub(crate) fn advance_reply_mode(client: &mut Client) -> Result<(), Reason> {
 impl Gate {
     /// Each rare condition costs the usual request only the test in front of its check.
     #[inline(always)]
-    pub fn decide(
+    pub(crate) fn decide(
         &mut self,
         client: &mut Client,
         request: Request<'_>,
@@ -176,7 +176,7 @@ impl Gate {
 
     /// Like [`Self::decide`], for a request that may need room or pre-replication.
     #[cold]
-    pub fn decide_large(
+    pub(crate) fn decide_large(
         &mut self,
         client: &mut Client,
         request: Request<'_>,

@@ -22,34 +22,34 @@ pub(crate) struct ClientPause {
     /// This role's copy of the node-wide pause.
     paused: Option<Paused>,
     /// The node is stopping, so nothing can wait for the end of a pause.
-    pub is_final: bool,
+    pub(crate) is_final: bool,
 }
 
 impl ClientPause {
     #[inline]
-    pub fn refresh(&mut self, env: &Env) {
+    pub(crate) fn refresh(&mut self, env: &Env) {
         self.paused = env.shared.pause.at(env.now.monotonic_ms, &env.shared.raft.log_ms);
     }
 
     #[inline]
-    pub fn is_active(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         self.paused.is_some()
     }
 
     /// Whether paused commands resume, either to run or to be refused.
     #[inline]
-    pub fn has_ended(&self, env: &Env) -> bool {
+    pub(crate) fn has_ended(&self, env: &Env) -> bool {
         !self.is_active() || env.shared.pause.refuses_writes()
     }
 
     /// Whether a write that has already started must fail instead of waiting.
     #[inline]
-    pub fn fails_writes(&self, env: &Env) -> bool {
+    pub(crate) fn fails_writes(&self, env: &Env) -> bool {
         env.shared.pause.refuses_writes() || self.is_final && self.is_active()
     }
 
     /// The error for a write that the final backup would lack.
-    pub fn refusal(
+    pub(crate) fn refusal(
         &self,
         client: &Client,
         spec: &'static CommandSpec,
@@ -61,7 +61,12 @@ impl ClientPause {
     }
 
     #[cold]
-    pub fn applies_to(&self, client: &Client, spec: &'static CommandSpec, argv: &[&[u8]]) -> bool {
+    pub(crate) fn applies_to(
+        &self,
+        client: &Client,
+        spec: &'static CommandSpec,
+        argv: &[&[u8]],
+    ) -> bool {
         let Some(paused) = self.paused else { return false };
         let (argv, _) = commands::split_scope(argv);
         let resolved = resolve(spec, &argv[1..]).map_or(spec, |(resolved, _)| resolved);

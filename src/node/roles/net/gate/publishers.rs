@@ -16,7 +16,7 @@ use crate::node::roles::net::pass::Pass;
 #[derive(Default)]
 pub(crate) struct Publishers {
     /// There are other shards. It is read once per pass.
-    pub is_active: bool,
+    pub(crate) is_active: bool,
     /// The size of the requests that it has let through since all were last answered.
     in_flight_bytes: usize,
     /// [`Pass::written_bytes`] before the last of them.
@@ -25,12 +25,12 @@ pub(crate) struct Publishers {
 
 impl Publishers {
     #[inline]
-    pub fn refresh(&mut self, env: &Env) {
+    pub(crate) fn refresh(&mut self, env: &Env) {
         self.is_active = env.shared.bus.publishing_nodes.load(Relaxed) > 0;
     }
 
     #[inline(never)]
-    pub fn check(
+    pub(crate) fn check(
         &mut self,
         client: &Client,
         request: Request<'_>,
@@ -62,7 +62,7 @@ impl Publishers {
     }
 
     /// Nothing is confirmed during an outage or a stall, whose own rules apply instead.
-    pub fn has_room(&mut self, pass: &Pass, env: &Env) -> bool {
+    pub(crate) fn has_room(&mut self, pass: &Pass, env: &Env) -> bool {
         let (shared, unanswered) = (&*env.shared, pass.unanswered_write_bytes());
         if unanswered == 0 || pass.written_bytes() - unanswered > self.last_at {
             self.in_flight_bytes = 0;

@@ -34,7 +34,7 @@ pub(crate) struct ScriptReads {
 impl ScriptReads {
     /// Precondition: no command is being dispatched, since all its checks must agree on its kind.
     #[inline]
-    pub fn refresh(&mut self, env: &Env) {
+    pub(crate) fn refresh(&mut self, env: &Env) {
         let version = env.shared.apply.read_only_scripts_version.load(Acquire);
         if version != self.version {
             (self.version, self.known) = (version, env.shared.apply.read_only_scripts().clone());
@@ -43,7 +43,13 @@ impl ScriptReads {
 
     /// Whether this command runs as a read, although its row says that it is logged.
     #[inline]
-    pub fn covers(&self, client: &Client, spec: &CommandSpec, argv: &[&[u8]], env: &Env) -> bool {
+    pub(crate) fn covers(
+        &self,
+        client: &Client,
+        spec: &CommandSpec,
+        argv: &[&[u8]],
+        env: &Env,
+    ) -> bool {
         let is_known = match (spec.name, argv) {
             ("evalsha", [_, sha, ..]) => self.known.has_script(sha),
             ("fcall", [_, name, ..]) => {
@@ -63,7 +69,12 @@ impl ScriptReads {
     /// Decides on a remote session's request that follows an unacknowledged script read. If it may
     /// be logged, the entry node has to send it again, and the next scripts are logged too.
     #[inline(never)]
-    pub fn check_successor(&self, client: &mut Client, request: Request<'_>, env: &Env) -> Verdict {
+    pub(crate) fn check_successor(
+        &self,
+        client: &mut Client,
+        request: Request<'_>,
+        env: &Env,
+    ) -> Verdict {
         let Request { spec, argv, .. } = request;
         let is_read = spec.only_reads(argv.get(1)) && !spec.changes(argv) && !client.logs_reads();
         if is_read || self.covers(client, spec, argv, env) {
@@ -75,7 +86,7 @@ impl ScriptReads {
 
     /// Adds a client's deferred commands to the pass, the first as a write if it needs the log.
     #[cold]
-    pub fn resubmit_deferred(
+    pub(crate) fn resubmit_deferred(
         &mut self,
         client: &mut Client,
         pause: &ClientPause,
@@ -108,7 +119,7 @@ impl ScriptReads {
 
     /// The next client whose deferred commands no longer wait for CLIENT PAUSE.
     #[inline]
-    pub fn pop_unpaused(&mut self, pause: &ClientPause, env: &Env) -> Option<Connection> {
+    pub(crate) fn pop_unpaused(&mut self, pause: &ClientPause, env: &Env) -> Option<Connection> {
         self.paused.pop_if(|_| !pause.is_active() || pause.fails_writes(env))
     }
 }

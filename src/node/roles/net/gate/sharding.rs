@@ -61,32 +61,32 @@ impl Sharding {
     /// Whether commands must pass [`Self::redirect`], [`Self::keep_order`] and
     /// [`Self::must_wait`].
     #[inline]
-    pub fn is_active(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         self.is_active
     }
 
     /// Whether this command must pass [`Self::keep_order`], because another shard has its slot.
     #[inline]
-    pub fn is_foreign(&self, id: CommandId, argv: &[&[u8]]) -> bool {
+    pub(crate) fn is_foreign(&self, id: CommandId, argv: &[&[u8]]) -> bool {
         self.shard.is_some()
             && !self.layout.is_plain()
             && spec(id).accepts(argv.len())
             && matches!(route(id, &argv[1..]), Route::Slot(slot) if !self.present.contains(slot))
     }
 
-    pub fn has_left(&self) -> bool {
+    pub(crate) fn has_left(&self) -> bool {
         self.has_left
     }
 
     /// A shard that has left only finishes the input of the clients that it is closing.
     #[inline]
-    pub fn turns_away(&self, client: &Client) -> bool {
+    pub(crate) fn turns_away(&self, client: &Client) -> bool {
         self.has_left && client.closing == Closing::No
     }
 
     /// Refuses what needs the users or messages of a cluster that this shard has left. Operators
     /// can still inspect and stop the node, and cluster clients get their redirects.
-    pub fn check_member(
+    pub(crate) fn check_member(
         &self,
         client: &Client,
         Request { spec, argv, .. }: Request<'_>,
@@ -107,14 +107,14 @@ impl Sharding {
         if is_refused { Err(Halt::Refuse(Refusal::Final(LEFT))) } else { Ok(()) }
     }
 
-    pub fn begin_leaving(&mut self) {
+    pub(crate) fn begin_leaving(&mut self) {
         self.is_leaving = self.shard.is_some();
         self.is_active |= self.is_leaving;
     }
 
     /// MOVED for a command that the leader should run, because this node is about to stop. An open
     /// transaction ends here, and a client with a MOVING notification leaves by itself.
-    pub fn redirect(
+    pub(crate) fn redirect(
         &self,
         client: &mut Client,
         Request { id, argv, .. }: Request<'_>,
@@ -140,7 +140,7 @@ impl Sharding {
     }
 
     /// MOVED to replace a LOADING error, if the leader can run the command.
-    pub fn redirect_if_loading(
+    pub(crate) fn redirect_if_loading(
         &self,
         error: &str,
         client: &mut Client,
@@ -168,7 +168,7 @@ impl Sharding {
 
     /// A malformed command has no keys, and gets its usual error. As in Redis, SUNSUBSCRIBE works
     /// on any node.
-    pub fn route_of(&self, database: u8, id: CommandId, argv: &[&[u8]]) -> Route {
+    pub(crate) fn route_of(&self, database: u8, id: CommandId, argv: &[&[u8]]) -> Route {
         let spec = spec(id);
         // The engine routes a subcommand before it checks its arity, which only the owner does.
         let is_for_owner = || self.layout.is_plain() && !spec.subcommands.is_empty();
@@ -180,7 +180,7 @@ impl Sharding {
 
     /// Stops a command that could overtake a redirected one. For plain clients, the forwarding
     /// node keeps the order.
-    pub fn keep_order(
+    pub(crate) fn keep_order(
         &self,
         ring: &Ring,
         client: &mut Client,
@@ -251,7 +251,7 @@ impl Sharding {
     }
 
     /// How many databases clients can select.
-    pub fn databases(&self, env: &Env) -> usize {
+    pub(crate) fn databases(&self, env: &Env) -> usize {
         if self.shard.is_some() && !self.layout.is_plain() {
             1
         } else {
@@ -260,7 +260,11 @@ impl Sharding {
     }
 
     /// Whether this command would run on a held slot, which is then noted in the client.
-    pub fn must_wait(&self, client: &mut Client, Request { id, argv, .. }: Request<'_>) -> bool {
+    pub(crate) fn must_wait(
+        &self,
+        client: &mut Client,
+        Request { id, argv, .. }: Request<'_>,
+    ) -> bool {
         if self.held.is_empty() || !client.session.authenticated {
             return false;
         }
@@ -279,7 +283,7 @@ impl Sharding {
     }
 
     /// Routes a command that is about to be queued, and adds its slot to the transaction's.
-    pub fn check_queued(
+    pub(crate) fn check_queued(
         &self,
         transaction: &mut Transaction,
         id: CommandId,
@@ -304,7 +308,7 @@ impl Sharding {
     }
 
     /// Adopts a new state. Returns whether slots may have moved away.
-    pub fn update(&mut self, shard: Arc<Shard>, pass: &mut Pass, env: &Env) -> bool {
+    pub(crate) fn update(&mut self, shard: Arc<Shard>, pass: &mut Pass, env: &Env) -> bool {
         let mut held = shard.held();
         if let Some((job, _)) = shard.draining() {
             held = held.union(&job.slots);
@@ -325,18 +329,18 @@ impl Sharding {
     }
 
     /// Settles all held slots. Precondition: the node is stopping.
-    pub fn stop_holding(&mut self) {
+    pub(crate) fn stop_holding(&mut self) {
         self.held = SlotSet::default();
     }
 
     /// Whether this slot is held or, for `None`, any.
-    pub fn holds(&self, slot: u16) -> bool {
+    pub(crate) fn holds(&self, slot: u16) -> bool {
         self.held.contains(slot)
     }
 
     /// Sends `sunsubscribe` for the shard channels of other shards, on which cluster clients
     /// subscribe at the new owner.
-    pub fn end_moved_subscriptions(
+    pub(crate) fn end_moved_subscriptions(
         &self,
         ring: &mut Ring,
         clients: &mut Clients,

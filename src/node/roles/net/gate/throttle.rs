@@ -47,7 +47,7 @@ struct Quota {
 impl Throttle {
     /// Follows the state that the other roles publish.
     #[inline]
-    pub fn refresh(&mut self, pass: &Pass, env: &Env) {
+    pub(crate) fn refresh(&mut self, pass: &Pass, env: &Env) {
         let (shared, now_ms) = (&*env.shared, env.now.monotonic_ms);
         let room = shared.apply.write_room.load(Relaxed);
         let paced = shared.raft.paced_bytes.load(Relaxed);
@@ -73,7 +73,7 @@ impl Throttle {
 
     /// Whether a write would have to wait.
     #[inline]
-    pub fn is_exhausted(&self, pass: &Pass) -> bool {
+    pub(crate) fn is_exhausted(&self, pass: &Pass) -> bool {
         self.window.is_some_and(|window| {
             pass.unanswered_write_bytes() >= window
                 || self.quota.is_some_and(|quota| pass.written_bytes() >= quota.end_bytes)

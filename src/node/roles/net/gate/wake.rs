@@ -10,15 +10,15 @@ use super::Gate;
 
 /// The parts of the role on which the end of a wait depends.
 pub(crate) struct Wake<'a> {
-    pub gate: &'a mut Gate,
-    pub pass: &'a Pass,
-    pub forwarding: Option<&'a Forwarding>,
-    pub env: &'a Env,
+    pub(crate) gate: &'a mut Gate,
+    pub(crate) pass: &'a Pass,
+    pub(crate) forwarding: Option<&'a Forwarding>,
+    pub(crate) env: &'a Env,
 }
 
 impl Wake<'_> {
     /// Whether the first client in a queue resumes now.
-    pub fn resumes(self, cause: Cause, first: Waiter) -> bool {
+    pub(crate) fn resumes(self, cause: Cause, first: Waiter) -> bool {
         let Self { gate, pass, forwarding, env } = self;
         let engine = &env.shared.long_script;
         match cause {

@@ -39,7 +39,7 @@ pub(crate) struct Attachments {
 impl Attachments {
     /// Adds `bytes` to the client's partial argument. Returns whether that is complete, in which
     /// case the remaining bytes are in the client's input.
-    pub fn receive(&mut self, client: &mut Client, mut bytes: &[u8], env: &Env) -> bool {
+    pub(crate) fn receive(&mut self, client: &mut Client, mut bytes: &[u8], env: &Env) -> bool {
         let complete = client.partial_argument.take_if(|partial| partial.fill(&mut bytes));
         let Some(PartialArgument { start, buffer, .. }) = complete else { return false };
         self.created += 1;

@@ -25,13 +25,13 @@ pub(crate) struct BufferLimits {
 }
 
 impl BufferLimits {
-    pub fn new(env: &Env) -> Self {
+    pub(crate) fn new(env: &Env) -> Self {
         let mut limits = Self { unchecked_output_bytes: 0, next_sweep_ms: 0 };
         limits.on_settings_changed(env);
         limits
     }
 
-    pub fn on_settings_changed(&mut self, env: &Env) {
+    pub(crate) fn on_settings_changed(&mut self, env: &Env) {
         let hard = env.settings.client_output_buffer_limit.least_hard();
         let hard = hard.and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(usize::MAX);
         self.unchecked_output_bytes = hard.min(CLIENT_OUTPUT_SOFT_BYTES);
@@ -40,14 +40,14 @@ impl BufferLimits {
     /// Applies output backpressure to a client that does not read its replies, or closes it at the
     /// hard limit.
     #[inline]
-    pub fn check_output(&mut self, ring: &mut Ring, client: &mut Client, env: &Env) {
+    pub(crate) fn check_output(&mut self, ring: &mut Ring, client: &mut Client, env: &Env) {
         let queued = ring.queued_bytes(client.connection);
         if queued > self.unchecked_output_bytes {
             self.limit_output(ring, client, queued, env);
         }
     }
 
-    pub fn close_at_hard_limit(&self, ring: &mut Ring, client: &Client, env: &Env) {
+    pub(crate) fn close_at_hard_limit(&self, ring: &mut Ring, client: &Client, env: &Env) {
         let id = client.session.id;
         log::warn!("closing client {id}: hard client-output-buffer-limit exceeded");
         env.shared.clients.output_limit_closed.fetch_add(1, Relaxed);
@@ -55,7 +55,7 @@ impl BufferLimits {
     }
 
     #[inline]
-    pub fn sweep_if_due(
+    pub(crate) fn sweep_if_due(
         &mut self,
         ring: &mut Ring,
         clients: &mut Clients,

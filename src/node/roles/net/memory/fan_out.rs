@@ -49,7 +49,7 @@ pub(crate) struct Credit {
 
 impl Credit {
     #[inline]
-    pub fn begin_pass(&mut self) {
+    pub(crate) fn begin_pass(&mut self) {
         self.pass_bytes = 0;
     }
 
@@ -58,7 +58,7 @@ impl Credit {
         self.pass_bytes >= PASS_BYTES
     }
 
-    pub fn is_waiting(&self) -> bool {
+    pub(crate) fn is_waiting(&self) -> bool {
         self.pause.is_some()
     }
 
@@ -70,7 +70,7 @@ impl Credit {
 
     /// Pays for what the ring has taken since it had this [`usage`].
     #[inline]
-    pub fn pay(&mut self, (metered, unsent): (usize, usize), ring: &Ring) {
+    pub(crate) fn pay(&mut self, (metered, unsent): (usize, usize), ring: &Ring) {
         let grown = ring.metered_bytes().saturating_sub(metered);
         self.bytes = self.bytes.saturating_sub(grown + DELIVERY_BYTES);
         self.pass_bytes += ring.unsent_bytes().saturating_sub(unsent);
@@ -130,7 +130,7 @@ impl Encoded {
 
 #[derive(Default)]
 pub(crate) struct FanOut {
-    pub credit: Credit,
+    pub(crate) credit: Credit,
     /// Where an unfinished delivery continues: the first message of a run, and its next receiver.
     message: usize,
     receiver: usize,
@@ -141,7 +141,7 @@ pub(crate) struct FanOut {
 impl FanOut {
     /// Delivers the Pub/Sub messages in `message`, or gets credit for its other output. If this
     /// returns false, it must be called again with the same message after the ring has sent.
-    pub fn advance(
+    pub(crate) fn advance(
         &mut self,
         memory: &mut ClientMemory<'_>,
         ring: &mut Ring,

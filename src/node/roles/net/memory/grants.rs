@@ -60,13 +60,13 @@ struct Loan {
 
 impl Grants {
     #[inline]
-    pub fn is_active(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         !self.queue.is_empty() || !self.loans.is_empty()
     }
 
     /// Returns whether the client may receive more of its request. If not, it is now queued.
     #[inline(never)]
-    pub fn ask_for_input(&mut self, ring: &Ring, client: &Client, env: &Env) -> bool {
+    pub(crate) fn ask_for_input(&mut self, ring: &Ring, client: &Client, env: &Env) -> bool {
         let key = (client.connection, Need::Input);
         if self.loans.get(&key).is_some_and(|it| !it.content.transfer.is_unfinished(ring, client)) {
             self.end_loan(key);
@@ -83,7 +83,7 @@ impl Grants {
 
     /// Returns whether the client's deferred reads need a grant. If so, they are now queued for it.
     /// Precondition: it has read its output, so that it will not sit on the grant.
-    pub fn enqueue_reads(&mut self, client: &mut Client, env: &Env) -> bool {
+    pub(crate) fn enqueue_reads(&mut self, client: &mut Client, env: &Env) -> bool {
         let key = (client.connection, Need::Reply);
         if let Some(&Room::Needed(bytes)) = client.window.room() {
             client.window.set_room(Room::Awaited);
@@ -104,7 +104,7 @@ impl Grants {
     }
 
     /// Ends the loans that are repaid, and starts a series of [`Self::grant_next`].
-    pub fn begin_scan(&mut self, ring: &Ring, clients: &Clients, env: &Env) {
+    pub(crate) fn begin_scan(&mut self, ring: &Ring, clients: &Clients, env: &Env) {
         let (usage, now_ms) = (env.shared.memory_usage(0), env.now.monotonic_ms);
         let count = self.loans.len();
         self.loans.retain(|key, Queued { content: loan, .. }| {
@@ -124,7 +124,12 @@ impl Grants {
     }
 
     /// Gives the next client its grant. The caller must then resume it.
-    pub fn grant_next(&mut self, ring: &Ring, clients: &mut Clients, env: &Env) -> Option<Key> {
+    pub(crate) fn grant_next(
+        &mut self,
+        ring: &Ring,
+        clients: &mut Clients,
+        env: &Env,
+    ) -> Option<Key> {
         let pressure = &env.shared.net.pressure;
         while let Some(waiter) = self.queue.get(self.scan.0).filter(|_| self.scan.0 < self.scan.1) {
             let ((connection, need), bytes, at) = (waiter.content, waiter.bytes(), self.scan.0);

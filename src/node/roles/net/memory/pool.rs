@@ -58,7 +58,7 @@ pub(crate) struct ClientsPool {
     reused_bytes: usize,
     /// Its part of the node's unsent output.
     unsent_bytes: usize,
-    pub window: Window,
+    pub(crate) window: Window,
     checked_ms: Millis,
     /// The time of the last survey, and the lowest `client_bytes` since then.
     surveyed_ms: Millis,
@@ -73,7 +73,7 @@ pub(crate) struct ClientsPool {
 }
 
 impl ClientsPool {
-    pub fn new(env: &Env) -> Self {
+    pub(crate) fn new(env: &Env) -> Self {
         env.shared.net.pressure.eviction().largest.resize(env.mailboxes.nets.len(), 0);
         let charge = env.shared.ledger.charge(Pool::Clients);
         Self {
@@ -92,17 +92,17 @@ impl ClientsPool {
         }
     }
 
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.is_full
     }
 
     #[inline]
-    pub fn has_grown(&self, ring: &Ring, clients: &Clients) -> bool {
+    pub(crate) fn has_grown(&self, ring: &Ring, clients: &Clients) -> bool {
         clients.bytes() + ring.metered_bytes() > self.client_bytes + STEP_BYTES
     }
 
     #[inline]
-    pub fn is_check_due(&self, env: &Env) -> bool {
+    pub(crate) fn is_check_due(&self, env: &Env) -> bool {
         env.now.monotonic_ms >= self.checked_ms + CHECK_MS
     }
 
@@ -136,33 +136,33 @@ fn publish_largest(bytes: usize, env: &Env) -> bool {
 /// Buffers that every command reuses.
 #[derive(Default)]
 pub(crate) struct Scratch {
-    pub reply: Reply,
-    pub argv: Arguments,
+    pub(crate) reply: Reply,
+    pub(crate) argv: Arguments,
     /// An empty input buffer for the next client that needs one.
-    pub input: Vec<u8>,
+    pub(crate) input: Vec<u8>,
 }
 
 /// The pool, together with everything that holds its memory.
 pub(crate) struct ClientMemory<'a> {
-    pub pool: &'a mut ClientsPool,
-    pub clients: &'a mut Clients,
-    pub pass: &'a mut Pass,
-    pub monitor: &'a mut Monitor,
-    pub scratch: &'a mut Scratch,
-    pub env: &'a Env,
+    pub(crate) pool: &'a mut ClientsPool,
+    pub(crate) clients: &'a mut Clients,
+    pub(crate) pass: &'a mut Pass,
+    pub(crate) monitor: &'a mut Monitor,
+    pub(crate) scratch: &'a mut Scratch,
+    pub(crate) env: &'a Env,
 }
 
 impl ClientMemory<'_> {
     /// Call this after anything that may have added to a client's memory.
     #[inline]
-    pub fn check_growth(&mut self, ring: &mut Ring) {
+    pub(crate) fn check_growth(&mut self, ring: &mut Ring) {
         if self.pool.has_grown(ring, self.clients) {
             self.make_room(ring, None, 0);
         }
     }
 
     /// Like [`Self::check_growth`], while a client is out of the table.
-    pub fn check_growth_of(&mut self, ring: &mut Ring, client: &mut Client) {
+    pub(crate) fn check_growth_of(&mut self, ring: &mut Ring, client: &mut Client) {
         client.recount();
         if self.pool.has_grown(ring, self.clients) {
             self.make_room(ring, Some(client), 0);
@@ -170,7 +170,7 @@ impl ClientMemory<'_> {
     }
 
     /// The periodic check, which notices that other pools need their memory back.
-    pub fn check(&mut self, ring: &mut Ring) {
+    pub(crate) fn check(&mut self, ring: &mut Ring) {
         let Self { pool, env, .. } = self;
         let last_ms = std::mem::replace(&mut pool.checked_ms, env.now.monotonic_ms);
         pool.paused_ms =
@@ -186,7 +186,7 @@ impl ClientMemory<'_> {
     /// Makes room for `bytes` that are about to be allocated for a client that is out of the table.
     /// Returns false if that client has been disconnected instead.
     #[cold]
-    pub fn admit(&mut self, ring: &mut Ring, client: &mut Client, bytes: usize) -> bool {
+    pub(crate) fn admit(&mut self, ring: &mut Ring, client: &mut Client, bytes: usize) -> bool {
         client.recount();
         self.make_room(ring, Some(client), bytes);
         ring.is_live(client.connection)
@@ -247,7 +247,7 @@ impl ClientMemory<'_> {
         }
     }
 
-    pub fn update_charge(&mut self, ring: &Ring) {
+    pub(crate) fn update_charge(&mut self, ring: &Ring) {
         let unsent = ring.unsent_bytes().min(ring.metered_bytes());
         let before = std::mem::replace(&mut self.pool.unsent_bytes, unsent);
         let change = self.pool.unsent_bytes.wrapping_sub(before);

@@ -34,7 +34,7 @@ pub(crate) struct ReadAhead {
 
 impl ReadAhead {
     /// Adds bytes to the backlog of a client on hold.
-    pub fn add(&mut self, ring: &mut Ring, client: &mut Client, bytes: &[u8], env: &Env) {
+    pub(crate) fn add(&mut self, ring: &mut Ring, client: &mut Client, bytes: &[u8], env: &Env) {
         client.backlog.push(bytes);
         let is_full = match client.reading {
             Reading::ToWindow => is_window_full(ring, client),
@@ -51,7 +51,7 @@ impl ReadAhead {
     }
 
     /// A part of the client's backlog has been parsed.
-    pub fn on_consumed(&mut self, ring: &mut Ring, client: &mut Client, env: &Env) {
+    pub(crate) fn on_consumed(&mut self, ring: &mut Ring, client: &mut Client, env: &Env) {
         match client.reading {
             Reading::ToWindow | Reading::ToEnd => {}
             _ if is_window_full(ring, client) => {
@@ -65,13 +65,18 @@ impl ReadAhead {
     }
 
     #[inline]
-    pub fn is_check_due(&self, env: &Env) -> bool {
+    pub(crate) fn is_check_due(&self, env: &Env) -> bool {
         !self.watched.is_empty() && env.now.monotonic_ms >= self.next_check_ms
     }
 
     /// Returns the clients that have hung up.
     #[cold]
-    pub fn check(&mut self, ring: &mut Ring, clients: &mut Clients, env: &Env) -> Vec<Connection> {
+    pub(crate) fn check(
+        &mut self,
+        ring: &mut Ring,
+        clients: &mut Clients,
+        env: &Env,
+    ) -> Vec<Connection> {
         let now_ms = env.now.monotonic_ms;
         self.next_check_ms = now_ms + CHECK_MS;
         let mut hung_up = Vec::new();

@@ -71,7 +71,7 @@ struct Size {
 impl Room {
     /// Decides whether the client may receive more of its request.
     #[inline]
-    pub fn check_upload(&mut self, client: &Client, env: &Env) -> Result<(), Reason> {
+    pub(crate) fn check_upload(&mut self, client: &Client, env: &Env) -> Result<(), Reason> {
         if !is_large(client, env) {
             return Ok(());
         }
@@ -87,7 +87,7 @@ impl Room {
     }
 
     /// Decides on a large command that is about to enter the pass.
-    pub fn check_command(
+    pub(crate) fn check_command(
         &mut self,
         client: &Client,
         request: Request<'_>,
@@ -101,7 +101,7 @@ impl Room {
     }
 
     #[inline]
-    pub fn check_exec(&mut self, client: &Client, waits: &Waits, env: &Env) -> Verdict {
+    pub(crate) fn check_exec(&mut self, client: &Client, waits: &Waits, env: &Env) -> Verdict {
         let Some(queued) = client.session.transaction.as_deref() else { return Ok(()) };
         let bytes = queued.bytes();
         if bytes < BATCH_WRITTEN_BYTES_MAX || queued.aborted || client.is_plain() {
@@ -150,7 +150,7 @@ impl Room {
     }
 
     /// Whether the first client in the queue of [`Cause::Room`] or [`Cause::RoomTurn`] resumes.
-    pub fn is_due(&self, cause: Cause, env: &Env) -> bool {
+    pub(crate) fn is_due(&self, cause: Cause, env: &Env) -> bool {
         let is_decided = |it: &Turn| cause == Cause::Room && it.readiness != Readiness::Evicting;
         // In an outage, an earlier check holds or refuses the request.
         self.turn.as_ref().is_none_or(is_decided) || !can_propose(env)
@@ -161,7 +161,7 @@ impl Room {
 impl Room {
     /// Ends the client's turn, if it has one. Its request must be the next to enter the pass.
     #[inline]
-    pub fn redeem(&mut self, client: &Client, pass: &mut Pass, env: &Env) {
+    pub(crate) fn redeem(&mut self, client: &Client, pass: &mut Pass, env: &Env) {
         if self.turn.take_if(|it| it.connection == client.connection).is_some() {
             self.uploads.remove(&client.connection);
             self.propose(pass, env);
@@ -170,7 +170,7 @@ impl Room {
 
     /// Whether it needs [updates](Self::update). One of the applied reservations may be its own.
     #[inline]
-    pub fn is_active(&self, env: &Env) -> bool {
+    pub(crate) fn is_active(&self, env: &Env) -> bool {
         env.shared.apply.room.has_reservations()
             || self.turn.is_some()
             || self.proposed.is_some()
@@ -179,7 +179,7 @@ impl Room {
 
     /// Follows the clients and the applied state. Precondition: all clients are in the table.
     #[cold]
-    pub fn update(&mut self, clients: &Clients, pass: &mut Pass, env: &Env) {
+    pub(crate) fn update(&mut self, clients: &Clients, pass: &mut Pass, env: &Env) {
         let now_ms = env.now.monotonic_ms;
         let own =
             Holder { member: env.shared.raft.member.load(Relaxed), stream: env.stream.into() };

@@ -26,7 +26,7 @@ pub(crate) enum Sealing {
 }
 
 impl Sealing {
-    pub fn now(env: &Env) -> Self {
+    pub(crate) fn now(env: &Env) -> Self {
         let (usage, net) = (env.shared.memory_usage(0), &env.shared.net);
         let count = env.shared.clients.connected.load(Relaxed) + net.remote_sessions.load(Relaxed);
         match usage.room() {
@@ -38,7 +38,7 @@ impl Sealing {
 
     /// Call this before parsing a client's input. Returns whether to [`seal`] it afterwards.
     #[inline]
-    pub fn prepare(self, ring: &Ring, client: &mut Client) -> bool {
+    pub(crate) fn prepare(self, ring: &Ring, client: &mut Client) -> bool {
         match self {
             Self::None => false,
             Self::Waiting => client.window.awaits_its_replies(client.outstanding),

@@ -28,13 +28,13 @@ pub(crate) struct Window {
 
 impl Window {
     #[inline]
-    pub fn bytes(&self) -> Option<usize> {
+    pub(crate) fn bytes(&self) -> Option<usize> {
         self.bytes
     }
 
     /// Whether the client may receive more of its request without a further grant.
     #[inline]
-    pub fn covers(&self, client: &Client) -> bool {
+    pub(crate) fn covers(&self, client: &Client) -> bool {
         let missing = client.missing_bytes();
         client.request_bytes() + missing <= self.bytes.unwrap_or(FREE_BYTES)
             || client.partial_argument.is_some()
@@ -43,7 +43,7 @@ impl Window {
     }
 
     /// Follows the pool. Precondition: all clients are in the table.
-    pub fn adjust(&mut self, ring: &mut Ring, clients: &Clients, env: &Env) {
+    pub(crate) fn adjust(&mut self, ring: &mut Ring, clients: &Clients, env: &Env) {
         let (ledger, now_ms) = (&env.shared.ledger, env.now.monotonic_ms);
         let remote = env.shared.net.remote_sessions.load(Relaxed);
         let count = (env.shared.clients.connected.load(Relaxed) + remote).max(1);

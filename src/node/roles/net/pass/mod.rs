@@ -41,10 +41,10 @@ use super::env::{Env, Mailboxes};
 /// The pass that is being filled, and the accounting of those in flight.
 pub(crate) struct Pass {
     /// The commands for the log entry.
-    pub writes: Batch,
+    pub(crate) writes: Batch,
     notes: notes::PassNotes,
     /// The part that goes to the apply role: steps, reads and canned replies.
-    pub pending: Pending,
+    pub(crate) pending: Pending,
     /// The independent reads. Their ticket is the one before `ticket`.
     independent: Pending,
     ticket: Ticket,
@@ -59,7 +59,7 @@ pub(crate) struct Pass {
     /// The size of `writes` when `pending.subscriptions` last grew.
     unsubscribed_bytes: usize,
     /// Some [client news](Self::add_client_news) may not have reached the log.
-    pub has_lost_client_news: bool,
+    pub(crate) has_lost_client_news: bool,
     /// The size of the passes that are submitted but not answered.
     in_flight_bytes: usize,
     /// The bytes of writes in all passes submitted so far, and in those that are answered. Neither
@@ -75,7 +75,7 @@ pub(crate) struct Pass {
 }
 
 impl Pass {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             writes: Batch::default(),
             notes: notes::PassNotes::default(),
@@ -99,34 +99,34 @@ impl Pass {
 
     /// The number of the pass that is being filled.
     #[inline]
-    pub fn ticket(&self) -> Ticket {
+    pub(crate) fn ticket(&self) -> Ticket {
         self.ticket
     }
 
     #[inline]
-    pub fn in_flight_bytes(&self) -> usize {
+    pub(crate) fn in_flight_bytes(&self) -> usize {
         self.in_flight_bytes
     }
 
     /// The bytes of all writes so far, including those in this pass.
     #[inline]
-    pub fn written_bytes(&self) -> u64 {
+    pub(crate) fn written_bytes(&self) -> u64 {
         self.submitted_write_bytes + (self.writes.bytes() - self.exempt_bytes) as u64
     }
 
     /// The bytes of the writes that are not answered yet.
     #[inline]
-    pub fn unanswered_write_bytes(&self) -> u64 {
+    pub(crate) fn unanswered_write_bytes(&self) -> u64 {
         self.written_bytes() - self.answered_write_bytes
     }
 
     /// The bytes of the reads and canned replies that are submitted but not answered.
-    pub fn unanswered_read_bytes(&self) -> usize {
+    pub(crate) fn unanswered_read_bytes(&self) -> usize {
         self.in_flight_bytes - (self.submitted_write_bytes - self.answered_write_bytes) as usize
     }
 
     /// Frees the unused buffers that are larger than `bytes_max`. Returns the size of the others.
-    pub fn trim(&mut self, bytes_max: usize) -> usize {
+    pub(crate) fn trim(&mut self, bytes_max: usize) -> usize {
         let trim_batch = |batch: &mut Batch| {
             if batch.capacity_bytes() > bytes_max {
                 batch.shrink_to_fit();
@@ -147,18 +147,18 @@ impl Pass {
     }
 
     /// Records that `bytes` of this pass are evictions, which must not hold up clients.
-    pub fn exempt_from_throttle(&mut self, bytes: usize) {
+    pub(crate) fn exempt_from_throttle(&mut self, bytes: usize) {
         self.exempt_bytes += bytes;
     }
 
     #[inline]
-    pub fn count_processed(&mut self) {
+    pub(crate) fn count_processed(&mut self) {
         self.processed += 1;
     }
 
     /// Adds a client's command for the engine.
     #[inline(always)]
-    pub fn add_command(&mut self, client: &mut Client, request: Request<'_>, env: &Env) {
+    pub(crate) fn add_command(&mut self, client: &mut Client, request: Request<'_>, env: &Env) {
         let is_logged = request.spec.changes(request.argv)
             || client.logs_reads() && is_light(request.id) && !client.parse.has_long();
         self.add_as(client, request, is_logged, env);
@@ -166,7 +166,7 @@ impl Pass {
 
     /// Adds an EVALSHA or FCALL whose script declares `no-writes`.
     #[inline(never)]
-    pub fn add_script_read(&mut self, client: &mut Client, request: Request<'_>, env: &Env) {
+    pub(crate) fn add_script_read(&mut self, client: &mut Client, request: Request<'_>, env: &Env) {
         if request.spec.name == "fcall" {
             client.window.add_function_read(self.ticket);
         }
@@ -213,7 +213,7 @@ impl Pass {
 
     /// Pushes a command that may block. It names even an unrestricted user, who may lose
     /// permissions while the client is blocked.
-    pub fn push_blocking(
+    pub(crate) fn push_blocking(
         &mut self,
         client: &mut Client,
         (called, database, arguments): (Called, u8, &[&[u8]]),
@@ -242,7 +242,7 @@ impl Pass {
 
     /// Assigns the command that was just pushed to `client`, and submits the pass if it is full.
     #[inline(always)]
-    pub fn assign(&mut self, client: &mut Client, source: Source, env: &Env) {
+    pub(crate) fn assign(&mut self, client: &mut Client, source: Source, env: &Env) {
         let (connection, protocol) = (client.connection, client.session.protocol);
         let tracks = client.session.tracks_next();
         if source == Source::Entry && client.numbering.is_some() {
@@ -269,25 +269,25 @@ impl Pass {
 
     /// Assigns the command that was just pushed to `client`, on whose behalf the node runs it.
     /// Client-side caching does not track its keys.
-    pub fn assign_untracked(&mut self, client: &mut Client, source: Source) {
+    pub(crate) fn assign_untracked(&mut self, client: &mut Client, source: Source) {
         let (connection, protocol) = (client.connection, client.session.protocol);
         client.outstanding += self.pending.add_step(connection, protocol, source, 1, false);
     }
 
     /// Records that the last `count` writes belong to no client, so their replies are dropped.
-    pub fn assign_to_node(&mut self, count: u32) {
+    pub(crate) fn assign_to_node(&mut self, count: u32) {
         self.pending.add_step(Connection::NONE, Protocol::Resp2, Source::Quiet, count, false);
     }
 
     /// Adds a write of the node itself, and submits the pass if it is full.
-    pub fn add_internal(&mut self, id: CommandId, arguments: &[&[u8]], env: &Env) {
+    pub(crate) fn add_internal(&mut self, id: CommandId, arguments: &[&[u8]], env: &Env) {
         self.writes.push(id, 0, arguments);
         self.assign_to_node(1);
         self.submit_if_full(env);
     }
 
     /// Adds a subscription report or a message to other nodes.
-    pub fn add_client_news(&mut self, id: CommandId, arguments: &[&[u8]], env: &Env) {
+    pub(crate) fn add_client_news(&mut self, id: CommandId, arguments: &[&[u8]], env: &Env) {
         if env.is_serving() {
             self.pending.has_client_news = true;
             self.add_internal(id, arguments, env);
@@ -298,13 +298,13 @@ impl Pass {
 
     /// Whether clients are under proposal backpressure.
     #[inline]
-    pub fn is_congested(&self, env: &Env) -> bool {
+    pub(crate) fn is_congested(&self, env: &Env) -> bool {
         self.in_flight_bytes > env.settings.uncommitted_bytes_max
     }
 
     /// Makes later reads wait for the write that is added next. Call it if a client's reply does
     /// not wait for that write, since the client then looks idle.
-    pub fn order_later_reads(&mut self, env: &Env) {
+    pub(crate) fn order_later_reads(&mut self, env: &Env) {
         // A client's reads in one pass are deferred together, so they must all be of one kind.
         if !self.independent.steps.is_empty() {
             self.submit(env);
@@ -314,7 +314,7 @@ impl Pass {
 
     /// Lets the apply role park the client's last reads, if nothing has been added after them.
     #[inline]
-    pub fn seal_reads(&mut self, client: &mut Client) {
+    pub(crate) fn seal_reads(&mut self, client: &mut Client) {
         let pending = if self.is_idle(client) { &mut self.independent } else { &mut self.pending };
         let own = pending.steps.iter().rev().take_while(|it| it.connection == client.connection);
         if own.map(|it| it.source).find(|it| *it != Source::Canned) == Some(Source::Reads) {
@@ -325,7 +325,7 @@ impl Pass {
 
     /// Queues a finished reply after the client's outstanding ones.
     #[inline]
-    pub fn add_canned(&mut self, client: &mut Client, reply: &[u8]) {
+    pub(crate) fn add_canned(&mut self, client: &mut Client, reply: &[u8]) {
         // If the client's reads are deferred, this reply must be deferred with them.
         let is_independent = client.outstanding > 0 && self.is_idle(client);
         let pending = if is_independent { &mut self.independent } else { &mut self.pending };
@@ -339,7 +339,7 @@ impl Pass {
     }
 
     /// Adds the client's deferred reads.
-    pub fn add_deferred(&mut self, client: &mut Client, env: &Env) {
+    pub(crate) fn add_deferred(&mut self, client: &mut Client, env: &Env) {
         let Some(deferred) = pipeline::take_deferred(client, self.ticket) else { return };
         let pending = &mut self.pending;
         pending.may_be_slow |= client.window.slice.has_requests();
@@ -359,12 +359,12 @@ impl Pass {
         self.submit_if_full(env);
     }
 
-    pub fn add_subscription_change(&mut self, change: Change) {
+    pub(crate) fn add_subscription_change(&mut self, change: Change) {
         self.subscription_changes.push(change);
     }
 
     /// Submits the writes so far, whose messages must still reach the subscriptions that end next.
-    pub fn begin_unsubscribing(&mut self, env: &Env) {
+    pub(crate) fn begin_unsubscribing(&mut self, env: &Env) {
         let continues = !self.pending.subscriptions.is_empty()
             && self.writes.bytes() == self.unsubscribed_bytes;
         if !self.writes.is_empty() && !continues {
@@ -373,7 +373,11 @@ impl Pass {
     }
 
     /// Makes these changes, and the client's next reply, wait for all earlier entries.
-    pub fn change_subscriptions_at_turn(&mut self, client: &mut Client, changes: Vec<Change>) {
+    pub(crate) fn change_subscriptions_at_turn(
+        &mut self,
+        client: &mut Client,
+        changes: Vec<Change>,
+    ) {
         self.pending.subscriptions.extend(changes);
         (self.pending.defers_pushes, self.unsubscribed_bytes) = (true, self.writes.bytes());
         self.add_canned(client, &[]);
@@ -383,7 +387,7 @@ impl Pass {
     /// and before the client gets its confirmation, or the client could miss a message published
     /// after that.
     #[inline]
-    pub fn flush_subscription_changes(&mut self, env: &Env) {
+    pub(crate) fn flush_subscription_changes(&mut self, env: &Env) {
         if !self.subscription_changes.is_empty() {
             let changes = std::mem::take(&mut self.subscription_changes);
             env.mailboxes.apply.send(ToApply::Subscriptions(changes));
@@ -393,21 +397,21 @@ impl Pass {
     /// Submits the pass before its replies outgrow their reused buffer, which would be copied at
     /// each doubling and drop out of the CPU cache.
     #[inline]
-    pub fn expect_replies(&mut self, bytes: usize, env: &Env) {
+    pub(crate) fn expect_replies(&mut self, bytes: usize, env: &Env) {
         self.expected_bytes += bytes;
         if self.expected_bytes >= REPLIES_KEPT_BYTES / 3 {
             self.submit(env);
         }
     }
 
-    pub fn submit_if_full(&mut self, env: &Env) {
+    pub(crate) fn submit_if_full(&mut self, env: &Env) {
         if self.bytes() >= BATCH_BYTES_MAX {
             self.submit(env);
         }
     }
 
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.processed == 0
             && self.pending.steps.is_empty()
             && self.independent.steps.is_empty()
@@ -417,7 +421,7 @@ impl Pass {
     /// Sends the pass to the apply and raft roles and starts the next. Returns false if it had no
     /// commands for them.
     #[inline]
-    pub fn submit(&mut self, env: &Env) -> bool {
+    pub(crate) fn submit(&mut self, env: &Env) -> bool {
         !self.is_empty() && self.submit_filled(env)
     }
 
@@ -501,7 +505,7 @@ impl Pass {
 
     /// Records that a submitted pass is no longer in flight.
     #[inline]
-    pub fn on_answered(&mut self, answered: &Pending) {
+    pub(crate) fn on_answered(&mut self, answered: &Pending) {
         self.in_flight_bytes -= answered.bytes;
         self.answered_write_bytes += answered.write_bytes as u64;
         self.read_barrier.take_if(|barrier| *barrier == answered.ticket);
@@ -509,7 +513,7 @@ impl Pass {
 
     /// Keeps the buffers of an answered and cleared pass for a later one.
     #[inline]
-    pub fn reuse(&mut self, cleared: Pending) {
+    pub(crate) fn reuse(&mut self, cleared: Pending) {
         if self.spare.len() < SPARE_PASSES_MAX {
             self.spare.push(cleared);
         }

@@ -20,7 +20,7 @@ pub(super) struct PassNotes {
 
 impl PassNotes {
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.all.0.is_empty()
     }
 }
@@ -45,7 +45,7 @@ impl Pass {
     /// Numbers the write that is assigned next. If `is_exact`, it is the request that is being
     /// dispatched, and otherwise an earlier one.
     #[inline(never)]
-    pub fn number(&mut self, client: &mut Client, is_exact: bool) {
+    pub(crate) fn number(&mut self, client: &mut Client, is_exact: bool) {
         let Some(numbering) = &mut client.numbering else { return };
         let (at, first) = (self.next_position(), client.requests + u64::from(is_exact));
         let (address, is_resp3) = (numbering.address, client.session.protocol == Protocol::Resp3);
@@ -73,7 +73,7 @@ impl Pass {
 
     /// Numbers the write that is assigned next as a step of the client's last request. Its receipt
     /// replaces all earlier ones. Precondition: the entry node has the replies to earlier writes.
-    pub fn number_step(&mut self, client: &mut Client) {
+    pub(crate) fn number_step(&mut self, client: &mut Client) {
         let Some(numbering) = &mut client.numbering else { return };
         numbering.is_logged = true;
         self.add_note(Subject::Span(Span {
@@ -97,7 +97,7 @@ impl Pass {
     }
 
     /// Pushes an event, which must then be assigned like a write.
-    pub fn push_event(&mut self, event: Event) {
+    pub(crate) fn push_event(&mut self, event: Event) {
         self.add_note(Subject::Event(event));
         // The placeholder tells read leases whether any key may change.
         let name = if matches!(event, Event::Adopt { .. }) { "raft.return" } else { "exec" };
@@ -105,7 +105,7 @@ impl Pass {
     }
 
     /// Adds an event that has no reply.
-    pub fn add_event(&mut self, event: Event, env: &Env) {
+    pub(crate) fn add_event(&mut self, event: Event, env: &Env) {
         // The other members close the links of one that has been removed.
         if env.is_serving() {
             self.push_event(event);

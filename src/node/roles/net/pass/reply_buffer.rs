@@ -54,20 +54,20 @@ pub(crate) fn trim_if_tight(bytes: &mut Vec<u8>, env: &Env) {
 }
 
 impl<'a> PassReplies<'a> {
-    pub fn new(bytes: &'a [u8], shared: Option<&'a SharedBytes>, lent: &'a [Lent]) -> Self {
+    pub(crate) fn new(bytes: &'a [u8], shared: Option<&'a SharedBytes>, lent: &'a [Lent]) -> Self {
         let bytes = shared.map_or(bytes, |shared| shared);
         // A slice keeps the whole buffer alive, so only a client that uses most of it gets one.
         Self { bytes, lent, shared, shared_len_min: bytes.len() / 8 * 7, at: 0 }
     }
 
     /// Call this if there is no memory for copies.
-    pub fn share_with_all(&mut self) {
+    pub(crate) fn share_with_all(&mut self) {
         self.shared_len_min = SHARED_LEN_MIN;
     }
 
     /// The replies in the next `len` bytes.
     #[inline]
-    pub fn next(&mut self, len: usize) -> ClientReplies<'a> {
+    pub(crate) fn next(&mut self, len: usize) -> ClientReplies<'a> {
         let (start, end) = (self.at, self.at + len);
         self.at = end;
         let mut lent = &[][..];
@@ -83,12 +83,12 @@ impl<'a> PassReplies<'a> {
 impl ClientReplies<'_> {
     /// The total size, including lent values.
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.bytes.len() + self.lent.iter().map(|lent| lent.bytes.len()).sum::<usize>()
     }
 
     /// The replies as contiguous bytes.
-    pub fn to_bytes(&self) -> Cow<'_, [u8]> {
+    pub(crate) fn to_bytes(&self) -> Cow<'_, [u8]> {
         if self.lent.is_empty() {
             return Cow::Borrowed(self.bytes);
         }
@@ -105,7 +105,7 @@ impl ClientReplies<'_> {
 
     /// Sends the replies, unless CLIENT REPLY suppresses them.
     #[inline(always)]
-    pub fn send_to(&self, ring: &mut Ring, client: &Client, env: &Env) {
+    pub(crate) fn send_to(&self, ring: &mut Ring, client: &Client, env: &Env) {
         match client.session.other_port {
             _ if client.session.replies.are_dropped() => {}
             Some(kind) if env.shared.sharding.changes() > 0 => {

@@ -29,7 +29,7 @@ const TIMED_OUT_MS: Millis = 100;
 
 impl NetRole {
     /// Assigns a new connection to one of the net roles, round-robin.
-    pub fn on_accepted(&mut self, ring: &mut Ring, socket: socket2::Socket) {
+    pub(crate) fn on_accepted(&mut self, ring: &mut Ring, socket: socket2::Socket) {
         let target = self.next_net;
         self.next_net = (target + 1) % self.env.mailboxes.nets.len();
         if target == usize::from(self.env.stream) {
@@ -40,7 +40,7 @@ impl NetRole {
     }
 
     /// Accepts a connection to the discovery port. This role serves all clients of that port.
-    pub fn on_sentinel_accepted(&mut self, ring: &mut Ring, socket: socket2::Socket) {
+    pub(crate) fn on_sentinel_accepted(&mut self, ring: &mut Ring, socket: socket2::Socket) {
         self.adopt(ring, socket, ListenerKind::Discovery);
     }
 
@@ -132,7 +132,7 @@ impl NetRole {
     }
 
     /// Whether the connection is a client or a forwarding link of this role.
-    pub fn owns(&self, connection: Connection) -> bool {
+    pub(crate) fn owns(&self, connection: Connection) -> bool {
         self.clients.get(connection).is_some() || self.is_link(connection)
     }
 
@@ -155,7 +155,7 @@ impl NetRole {
 
     /// The client has closed its side, or reset the connection. Everything that it has sent still
     /// runs, up to a command that blocks or is paused.
-    pub fn on_ended(&mut self, ring: &mut Ring, connection: Connection) {
+    pub(crate) fn on_ended(&mut self, ring: &mut Ring, connection: Connection) {
         let Some(mut client) = self.clients.take(connection) else { return ring.close(connection) };
         if client.is_over_limit && !client.has_sent {
             reserve::screen(ring, &mut client, &[], &self.env);
@@ -194,7 +194,7 @@ impl NetRole {
     }
 
     /// All queued output of the connection has been sent.
-    pub fn on_drained(&mut self, ring: &mut Ring, connection: Connection) {
+    pub(crate) fn on_drained(&mut self, ring: &mut Ring, connection: Connection) {
         let Some(client) = self.clients.get_mut(connection) else { return };
         replicas::on_drained(client, &self.env);
         tracking::send_owed_flush(ring, client, &self.env);
@@ -208,7 +208,7 @@ impl NetRole {
         self.release(ring, connection, &Hold::OutputBackpressure);
     }
 
-    pub fn on_closed(&mut self, connection: Connection) {
+    pub(crate) fn on_closed(&mut self, connection: Connection) {
         if let Some(forwarding) = &mut self.forwarding {
             forwarding.on_link_closed(connection);
         }

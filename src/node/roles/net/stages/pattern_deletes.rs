@@ -40,27 +40,27 @@ pub(crate) struct PatternDeletes {
 }
 
 impl PatternDeletes {
-    pub fn enqueue(&mut self, connection: Connection) {
+    pub(crate) fn enqueue(&mut self, connection: Connection) {
         self.waiting.push_back(connection);
     }
 
     #[inline]
-    pub fn has_waiting(&self) -> bool {
+    pub(crate) fn has_waiting(&self) -> bool {
         !self.waiting.is_empty()
     }
 
-    pub fn forget_closed(&mut self, clients: &Clients) {
+    pub(crate) fn forget_closed(&mut self, clients: &Clients) {
         self.in_flight.retain(|connection| clients.get(*connection).is_some());
     }
 
     /// Takes the next client whose turn has come. On a stopping node, that is each of them.
-    pub fn next_turn(&mut self, drain: &Drain, pause: &ClientPause) -> Option<Connection> {
+    pub(crate) fn next_turn(&mut self, drain: &Drain, pause: &ClientPause) -> Option<Connection> {
         let has_room = !pause.is_active() && self.in_flight.len() < STEPS_IN_FLIGHT_MAX;
         self.waiting.pop_front_if(|_| has_room || drain.is_stopping())
     }
 
     /// Returns the reply to DELMATCH if its next step is refused.
-    pub fn propose_step(
+    pub(crate) fn propose_step(
         &mut self,
         client: &mut Client,
         drain: &Drain,
@@ -102,7 +102,11 @@ impl PatternDeletes {
     }
 
     /// Ends a client's step. Returns the clients to which its reply applies.
-    pub fn end_step(&mut self, connection: Connection, reply: &[u8]) -> VecDeque<Connection> {
+    pub(crate) fn end_step(
+        &mut self,
+        connection: Connection,
+        reply: &[u8],
+    ) -> VecDeque<Connection> {
         self.in_flight.retain(|other| *other != connection);
         let mut affected = VecDeque::from([connection]);
         if reply.starts_with(b"-TIMEOUT") || reply.starts_with(b"-CLUSTERDOWN") {
@@ -113,7 +117,7 @@ impl PatternDeletes {
     }
 
     /// Takes the reply to a step. Returns the reply to DELMATCH if no further step follows.
-    pub fn advance(&mut self, client: &mut Client, reply: &[u8]) -> Option<Vec<u8>> {
+    pub(crate) fn advance(&mut self, client: &mut Client, reply: &[u8]) -> Option<Vec<u8>> {
         let is_numbered = client.numbering.is_some();
         let Wait::Delmatch(delete) = client.suspended_mut()? else { return None };
         let last = delete.advance(reply, is_numbered);

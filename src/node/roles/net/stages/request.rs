@@ -25,7 +25,7 @@ use crate::node::roles::net::memory::sealing;
 use crate::node::shared::session::{ListenerKind, ReplyMode};
 
 impl NetRole {
-    pub fn on_received(&mut self, ring: &mut Ring, connection: Connection, bytes: &[u8]) {
+    pub(crate) fn on_received(&mut self, ring: &mut Ring, connection: Connection, bytes: &[u8]) {
         let Some(mut client) = self.clients.take(connection) else {
             if self.is_link(connection) {
                 self.on_link_received(ring, connection, bytes);

@@ -11,8 +11,8 @@ use super::topology::ShardId;
 pub(crate) struct ShardSet(u64);
 
 impl ShardSet {
-    pub const EMPTY: Self = Self(0);
-    pub const ALL: Self = Self(u64::MAX);
+    pub(crate) const EMPTY: Self = Self(0);
+    pub(crate) const ALL: Self = Self(u64::MAX);
 }
 
 /// `None` stands for the slots without an owner.
@@ -27,7 +27,7 @@ impl FromIterator<Option<ShardId>> for ShardSet {
 #[derive(Default)]
 pub(crate) struct Share {
     /// It has started a request that the limit applies to.
-    pub is_active: bool,
+    pub(crate) is_active: bool,
     /// The shard that it is counted as waiting for, if any.
     counted: ShardSet,
 }
@@ -35,7 +35,7 @@ pub(crate) struct Share {
 impl Share {
     /// Whether [`Awaited::recount`] has nothing to do.
     #[inline]
-    pub fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         !self.is_active && self.counted == ShardSet::EMPTY
     }
 }
@@ -45,16 +45,16 @@ pub(crate) struct Awaited {
     clients: [u32; u64::BITS as usize],
     shards: ShardSet,
     /// A shard has left the set, and the clients on hold have yet to get their turn at it.
-    pub has_shrunk: bool,
+    pub(crate) has_shrunk: bool,
 }
 
 impl Awaited {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { clients: [0; _], shards: ShardSet::EMPTY, has_shrunk: false }
     }
 
     /// Updates what a client is counted for. `awaited` has at most one shard.
-    pub fn recount(&mut self, share: &mut Share, awaited: ShardSet) {
+    pub(crate) fn recount(&mut self, share: &mut Share, awaited: ShardSet) {
         let new = if share.is_active { awaited } else { ShardSet::EMPTY };
         if let Some(clients) = self.clients.get_mut(new.0.trailing_zeros() as usize) {
             *clients += 1;
@@ -64,7 +64,7 @@ impl Awaited {
         share.counted = new;
     }
 
-    pub fn remove(&mut self, &Share { counted: old, .. }: &Share) {
+    pub(crate) fn remove(&mut self, &Share { counted: old, .. }: &Share) {
         if let Some(clients) = self.clients.get_mut(old.0.trailing_zeros() as usize) {
             *clients -= 1;
             if *clients == 0 {
@@ -75,7 +75,7 @@ impl Awaited {
     }
 
     /// Whether a request for these shards may pass the limit.
-    pub fn lets_pass(&self, needed: ShardSet) -> bool {
+    pub(crate) fn lets_pass(&self, needed: ShardSet) -> bool {
         !self.has_shrunk && self.shards.0 & needed.0 == 0
     }
 }

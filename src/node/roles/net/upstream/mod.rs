@@ -29,54 +29,54 @@ use self::topology::{ShardId, Topology};
 const INVALIDATION_BYTES_MAX: usize = 64 << 10;
 
 pub(crate) struct Upstream {
-    pub shard: ShardId,
-    pub link: Connection,
-    pub channel: Connection,
-    pub reader: Reader,
+    pub(crate) shard: ShardId,
+    pub(crate) link: Connection,
+    pub(crate) channel: Connection,
+    pub(crate) reader: Reader,
     /// The number of its requests that the cursor has yet to pass.
-    pub in_flight: u32,
+    pub(crate) in_flight: u32,
     /// The number of replies to come that nobody waits for.
-    pub abandoned: u32,
+    pub(crate) abandoned: u32,
     /// How many replies of the current request have been skipped, and the first error among them.
     skipped: u32,
     first_error: Option<String>,
     /// The session has the client's current state.
-    pub is_synced: bool,
-    pub is_paused: bool,
-    pub is_urgent: bool,
-    pub watches: bool,
-    pub has_locks: bool,
+    pub(crate) is_synced: bool,
+    pub(crate) is_paused: bool,
+    pub(crate) is_urgent: bool,
+    pub(crate) watches: bool,
+    pub(crate) has_locks: bool,
     /// A request that cannot be repeated may be in flight.
-    pub has_writes: bool,
-    pub end: Option<End>,
+    pub(crate) has_writes: bool,
+    pub(crate) end: Option<End>,
     /// `None` for a session on this node, which no other can take over.
-    pub names: Option<Names>,
+    pub(crate) names: Option<Names>,
     /// The number of the last command that was sent.
-    pub sent: u64,
+    pub(crate) sent: u64,
     /// What the last [`NAME`] has said.
     mode: Option<Mode>,
-    pub takeover: Option<Box<Takeover>>,
+    pub(crate) takeover: Option<Box<Takeover>>,
 }
 
 #[derive(Clone, Copy)]
 pub(crate) struct Names {
-    pub link: u64,
-    pub session: u64,
+    pub(crate) link: u64,
+    pub(crate) session: u64,
 }
 
 /// The move of a session whose channel has ended.
 #[derive(Default)]
 pub(crate) struct Takeover {
-    pub since_ms: Millis,
-    pub next_attempt_ms: Millis,
+    pub(crate) since_ms: Millis,
+    pub(crate) next_attempt_ms: Millis,
     /// The number of the last request, if that was in flight.
-    pub unanswered: u64,
+    pub(crate) unanswered: u64,
     /// An earlier attempt may have succeeded.
-    pub is_repeated: bool,
+    pub(crate) is_repeated: bool,
     /// The session on its new host, and that node's reply.
-    pub successor: Option<Upstream>,
-    pub history: Option<History>,
-    pub history_bytes: usize,
+    pub(crate) successor: Option<Upstream>,
+    pub(crate) history: Option<History>,
+    pub(crate) history_bytes: usize,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -92,13 +92,13 @@ pub(crate) enum End {
 /// What remote sessions have sent between their replies.
 #[derive(Default)]
 pub(crate) struct Notices {
-    pub invalidations: Vec<u8>,
+    pub(crate) invalidations: Vec<u8>,
     /// The client can be sent its invalidations now, so later replies wait for that.
-    pub go_first: bool,
-    pub has_blocked: bool,
+    pub(crate) go_first: bool,
+    pub(crate) has_blocked: bool,
     /// The last arguments of a blocked XREAD; see [`BLOCKED`].
-    pub ids: Vec<u8>,
-    pub script_lines: Vec<u8>,
+    pub(crate) ids: Vec<u8>,
+    pub(crate) script_lines: Vec<u8>,
 }
 
 /// The state of a request.
@@ -116,7 +116,7 @@ pub(crate) enum Outcome<'a> {
 }
 
 impl Notices {
-    pub fn invalidate(&mut self, message: &[u8]) {
+    pub(crate) fn invalidate(&mut self, message: &[u8]) {
         match self.invalidations.len() > INVALIDATION_BYTES_MAX {
             true => self.invalidations = FLUSH.to_vec(),
             false => self.invalidations.extend_from_slice(message),
@@ -125,7 +125,7 @@ impl Notices {
 }
 
 impl Upstream {
-    pub fn new(
+    pub(crate) fn new(
         shard: ShardId,
         link: Connection,
         channel: Connection,
@@ -155,7 +155,7 @@ impl Upstream {
     }
 
     /// The memory of its buffers.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         let of_takeover = self.takeover.as_ref().map_or(0, |it| {
             it.history_bytes + it.successor.as_ref().map_or(0, |it| it.reader.capacity())
         });
@@ -163,14 +163,14 @@ impl Upstream {
     }
 
     /// Its channel, and that of its successor.
-    pub fn channels(&self) -> impl Iterator<Item = Connection> + use<> {
+    pub(crate) fn channels(&self) -> impl Iterator<Item = Connection> + use<> {
         let successor = self.takeover.as_ref().and_then(|it| it.successor.as_ref());
         std::iter::once(self.channel).chain(successor.map(|it| it.channel))
     }
 
     /// Itself or its successor, if that has this channel.
     #[inline]
-    pub fn with_channel(&mut self, channel: Connection) -> Option<&mut Self> {
+    pub(crate) fn with_channel(&mut self, channel: Connection) -> Option<&mut Self> {
         if self.channel == channel {
             return Some(self);
         }
@@ -178,18 +178,23 @@ impl Upstream {
     }
 
     /// Sends a subcommand that belongs to no request.
-    pub fn tell(&mut self, ring: &mut Ring, subcommand: &[&[u8]]) {
+    pub(crate) fn tell(&mut self, ring: &mut Ring, subcommand: &[&[u8]]) {
         ring.send_copy(self.channel, &encode(&[&[COMMAND], subcommand].concat()));
         self.sent += 1;
     }
 
-    pub fn tell_values(&mut self, ring: &mut Ring, subcommand: &[u8], values: [&dyn ToString; 4]) {
+    pub(crate) fn tell_values(
+        &mut self,
+        ring: &mut Ring,
+        subcommand: &[u8],
+        values: [&dyn ToString; 4],
+    ) {
         let texts = values.map(ToString::to_string);
         self.tell(ring, &[&[subcommand][..], &texts.each_ref().map(String::as_bytes)].concat());
     }
 
     #[cold]
-    pub fn send_name(&mut self, ring: &mut Ring, names: Names, mode: Mode) {
+    pub(crate) fn send_name(&mut self, ring: &mut Ring, names: Names, mode: Mode) {
         let number = self.sent + 1;
         self.tell_values(
             ring,
@@ -200,7 +205,7 @@ impl Upstream {
     }
 
     #[inline]
-    pub fn send(
+    pub(crate) fn send(
         &mut self,
         ring: &mut Ring,
         request: &mut Request,
@@ -230,7 +235,7 @@ impl Upstream {
     }
 
     /// Whether repeating a read would reorder it with this later request for its target.
-    pub fn is_overtaken_by(&self, later: &Request) -> bool {
+    pub(crate) fn is_overtaken_by(&self, later: &Request) -> bool {
         let history = self.takeover.as_ref().and_then(|it| it.history.as_ref());
         history.map_or(!later.kind.is_repeatable(), |History { last, replies }| {
             later.sent_to.is_some()
@@ -240,7 +245,7 @@ impl Upstream {
     }
 
     #[cold]
-    pub fn sync(&mut self, ring: &mut Ring, session: &Session, topology: &Topology) {
+    pub(crate) fn sync(&mut self, ring: &mut Ring, session: &Session, topology: &Topology) {
         let texts: [&dyn ToString; 6] = [
             &topology.fingerprint(self.shard),
             &session.id,
@@ -260,7 +265,7 @@ impl Upstream {
     /// Consumes whatever precedes the next reply that a request waits for. Returns false if some
     /// of that is incomplete.
     #[inline]
-    pub fn take_notices(&mut self, notices: &mut Notices) -> bool {
+    pub(crate) fn take_notices(&mut self, notices: &mut Notices) -> bool {
         while !self.reader.is_cut
             && (self.abandoned > 0 || matches!(self.reader.unread(), [b'>' | b'&', ..]))
         {
@@ -282,7 +287,7 @@ impl Upstream {
 
     /// Reads the reply to its oldest request. One of more than `part_bytes` may come in parts.
     #[inline]
-    pub fn read(
+    pub(crate) fn read(
         &mut self,
         request: &Request,
         part_bytes: usize,

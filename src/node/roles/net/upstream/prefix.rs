@@ -13,7 +13,7 @@ pub(crate) struct Prefix {
 }
 
 impl Prefix {
-    pub fn extend(&mut self, bytes: &[u8]) {
+    pub(crate) fn extend(&mut self, bytes: &[u8]) {
         self.len += bytes.len();
         self.hash.update(bytes);
     }
@@ -27,13 +27,13 @@ pub(crate) struct Resumption {
 
 impl Resumption {
     /// `earlier` is one that has failed before it caught up.
-    pub fn new(sent: Prefix, earlier: Option<Box<Self>>) -> Box<Self> {
+    pub(crate) fn new(sent: Prefix, earlier: Option<Box<Self>>) -> Box<Self> {
         Box::new(Self { sent: earlier.map_or(sent, |it| it.sent), seen: Prefix::default() })
     }
 
     /// Removes what the client has from `output[start..]`. Once it has caught up, returns whether
     /// the bytes were the same.
-    pub fn skip(&mut self, output: &mut Vec<u8>, start: usize) -> Option<bool> {
+    pub(crate) fn skip(&mut self, output: &mut Vec<u8>, start: usize) -> Option<bool> {
         let Self { sent, seen } = self;
         let end = output.len().min(start + sent.len - seen.len);
         seen.extend(output.drain(start..end).as_slice());

@@ -88,28 +88,28 @@ pub(crate) const SCRIPT_LINE: &[u8] = b"&m";
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Mode {
     /// Reads go through the log, so that other nodes keep their replies.
-    pub logs_reads: bool,
-    pub is_monitored: bool,
+    pub(crate) logs_reads: bool,
+    pub(crate) is_monitored: bool,
 }
 
 /// Identifies the slots of a host's shard.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Stamp {
-    pub fingerprint: u64,
+    pub(crate) fingerprint: u64,
     /// Within one session, the version is the same only as long as the slots have not changed.
-    pub session: u64,
-    pub version: u64,
+    pub(crate) session: u64,
+    pub(crate) version: u64,
     /// The [digest](super::topology::Ownership::digest) of its claims.
-    pub claims: u64,
+    pub(crate) claims: u64,
 }
 
 impl Stamp {
-    pub fn encode(self) -> Vec<u8> {
+    pub(crate) fn encode(self) -> Vec<u8> {
         let Self { fingerprint, session, version, claims } = self;
         format!("+{fingerprint} {session} {version} {claims}\r\n").into_bytes()
     }
 
-    pub fn decode(reply: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(reply: &[u8]) -> Option<Self> {
         let text = text_of(reply);
         let mut numbers = text.split(' ');
         let mut next = || numbers.next()?.parse().ok();
@@ -117,7 +117,7 @@ impl Stamp {
     }
 
     /// The fingerprint in two stamps, if one host has sent both and seen no change in between.
-    pub fn steady(before: &[u8], after: &[u8]) -> Option<u64> {
+    pub(crate) fn steady(before: &[u8], after: &[u8]) -> Option<u64> {
         let (before, after) = (Self::decode(before)?, Self::decode(after)?);
         // An aborted migration changes the claims, but not the slots.
         (before == Self { claims: before.claims, ..after }).then_some(after.fingerprint)

@@ -48,18 +48,18 @@ pub(crate) enum Kind {
 
 /// One or more commands, of which the last has the reply that counts.
 pub(crate) struct Request {
-    pub target: Target,
-    pub kind: Kind,
+    pub(crate) target: Target,
+    pub(crate) kind: Kind,
     /// It is a read that its host [must log](super::reads).
-    pub is_logged: bool,
+    pub(crate) is_logged: bool,
     /// It is a message that the last round has skipped.
     is_held: bool,
-    pub bytes: Range<usize>,
-    pub commands: u32,
-    pub replies: u32,
+    pub(crate) bytes: Range<usize>,
+    pub(crate) commands: u32,
+    pub(crate) replies: u32,
     /// Where it is in flight, and the number of its last command there.
-    pub sent_to: Option<ShardId>,
-    pub number: u64,
+    pub(crate) sent_to: Option<ShardId>,
+    pub(crate) number: u64,
 }
 
 /// Turns the replies to several requests into the client's reply. If the client is on hold, it may
@@ -77,7 +77,7 @@ enum Entry {
 #[derive(Default)]
 pub(crate) struct Queue {
     entries: VecDeque<Entry>,
-    pub encoded: Encoded,
+    pub(crate) encoded: Encoded,
     /// The commands that have been encoded for the next request: their start and their replies.
     start: usize,
     replies: u32,
@@ -86,27 +86,27 @@ pub(crate) struct Queue {
     cursor: usize,
     reply_bytes: usize,
     /// The size of the replies that a [`Merge`] has kept from its earlier steps.
-    pub retained_bytes: usize,
+    pub(crate) retained_bytes: usize,
     /// This round may not be the last, so a new request could overtake an earlier one.
-    pub is_stalled: bool,
+    pub(crate) is_stalled: bool,
     /// This round has offered a request that later messages must wait for.
     holds_messages: bool,
     /// One is waiting, so the replies after it are kept.
-    pub has_held_message: bool,
+    pub(crate) has_held_message: bool,
     /// What it waits for has advanced, so the next round restarts its timeout.
-    pub has_progressed: bool,
+    pub(crate) has_progressed: bool,
     /// The client is about to unsubscribe, and some of its messages may not have arrived.
-    pub lacks_messages: bool,
+    pub(crate) lacks_messages: bool,
 }
 
 /// Commands in RESP. Large arguments are not copied.
 #[derive(Default)]
 pub(crate) struct Encoded {
-    pub bytes: Vec<u8>,
+    pub(crate) bytes: Vec<u8>,
     /// Each is missing from `bytes` at this offset.
     shared: Vec<(usize, SharedBytes)>,
     /// The buffers of the large arguments that are about to be added.
-    pub offered: Vec<SharedBytes>,
+    pub(crate) offered: Vec<SharedBytes>,
     /// The number of commands that belong to no request yet.
     commands: u32,
 }
@@ -118,14 +118,14 @@ impl Entry {
 }
 
 impl Kind {
-    pub fn is_repeatable(self) -> bool {
+    pub(crate) fn is_repeatable(self) -> bool {
         matches!(self, Self::Read | Self::Optional | Self::Watch)
     }
 }
 
 impl Encoded {
     #[inline]
-    pub fn add(&mut self, argv: &[&[u8]]) {
+    pub(crate) fn add(&mut self, argv: &[&[u8]]) {
         self.commands += 1;
         self.add_length(b'*', argv.len());
         for argument in argv {
@@ -184,7 +184,12 @@ impl Encoded {
     }
 
     #[inline]
-    pub fn send(&self, Range { mut start, end }: Range<usize>, ring: &mut Ring, to: Connection) {
+    pub(crate) fn send(
+        &self,
+        Range { mut start, end }: Range<usize>,
+        ring: &mut Ring,
+        to: Connection,
+    ) {
         let first = self.shared.partition_point(|(at, _)| *at < start);
         for (at, shared) in self.shared[first..].iter().take_while(|(at, _)| *at < end) {
             ring.send_copy(to, &self.bytes[start..*at]);
@@ -199,14 +204,14 @@ impl Encoded {
 impl Queue {
     /// Adds a command to the next request.
     #[inline]
-    pub fn add_command(&mut self, argv: &[&[u8]]) {
+    pub(crate) fn add_command(&mut self, argv: &[&[u8]]) {
         self.encoded.add(argv);
         self.replies += 1;
     }
 
     /// Adds a request that ends with this command.
     #[inline]
-    pub fn push(&mut self, target: Target, kind: Kind, argv: &[&[u8]]) {
+    pub(crate) fn push(&mut self, target: Target, kind: Kind, argv: &[&[u8]]) {
         self.add_command(argv);
         let end = self.encoded.bytes.len();
         let bytes = std::mem::replace(&mut self.start, end)..end;
@@ -220,7 +225,7 @@ impl Queue {
 
     /// Has the reads among the entries from `first` on [logged](super::reads).
     #[inline]
-    pub fn log_reads_from(&mut self, first: usize) {
+    pub(crate) fn log_reads_from(&mut self, first: usize) {
         for entry in self.entries.range_mut(first..) {
             if let Entry::Request(request) = entry {
                 request.is_logged = request.kind == Kind::Read;
@@ -228,13 +233,13 @@ impl Queue {
         }
     }
 
-    pub fn push_reply(&mut self, reply: Vec<u8>) {
+    pub(crate) fn push_reply(&mut self, reply: Vec<u8>) {
         self.reply_bytes += reply.len();
         self.entries.push_back(Entry::Reply(reply));
     }
 
     /// Sends the replies to the last `count` requests to `merge`.
-    pub fn merge_last(
+    pub(crate) fn merge_last(
         &mut self,
         count: usize,
         merge: impl FnOnce(Replies, &mut Self, &mut Topology) -> Vec<u8> + Send + Sync + 'static,
@@ -243,20 +248,20 @@ impl Queue {
     }
 
     /// Frees the commands of a [`Merge`]'s earlier steps, of which there may be any number.
-    pub fn forget_answered(&mut self) {
+    pub(crate) fn forget_answered(&mut self) {
         if self.is_empty() {
             (self.encoded, self.start) = Default::default();
         }
     }
 
     /// Leaves the requests that have just been added to the next round.
-    pub fn postpone(&mut self) {
+    pub(crate) fn postpone(&mut self) {
         (self.sent, self.is_stalled) = (self.entries.len(), true);
     }
 
     /// Repeats the client's CLIENT CACHING ahead of the next request.
     #[inline]
-    pub fn add_caching(&mut self, caching: Option<bool>) {
+    pub(crate) fn add_caching(&mut self, caching: Option<bool>) {
         if let Some(is_yes) = caching {
             self.add_command(&[b"CLIENT", b"CACHING", if is_yes { b"YES" } else { b"NO" }]);
         }
@@ -266,45 +271,48 @@ impl Queue {
 /// Sending and answering them.
 impl Queue {
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.entries.len()
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
     /// The memory that its entries take, including the copies in their channels.
     #[inline]
-    pub fn used_bytes(&self) -> usize {
+    pub(crate) fn used_bytes(&self) -> usize {
         let shared: usize = self.encoded.shared.iter().map(|(_, bytes)| bytes.len()).sum();
         2 * self.encoded.bytes.len() + shared + self.reply_bytes()
     }
 
     #[inline]
-    pub fn reply_bytes(&self) -> usize {
+    pub(crate) fn reply_bytes(&self) -> usize {
         self.reply_bytes + self.retained_bytes
     }
 
     #[inline]
-    pub fn spare_bytes(&self) -> usize {
+    pub(crate) fn spare_bytes(&self) -> usize {
         let bytes = &self.encoded.bytes;
         bytes.capacity() - bytes.len() + self.entries.capacity() * size_of::<Entry>()
     }
 
     /// Whether no request is in flight.
     #[inline]
-    pub fn is_waiting_for_nothing(&self) -> bool {
+    pub(crate) fn is_waiting_for_nothing(&self) -> bool {
         !self.entries.iter().any(|it| matches!(it, Entry::Request(it) if it.sent_to.is_some()))
     }
 
-    pub fn has_unsent(&self) -> bool {
+    pub(crate) fn has_unsent(&self) -> bool {
         self.sent < self.entries.len()
     }
 
     /// Offers each new request to `send`, which sets `sent_to`, returns a reply, or does neither.
     #[inline]
-    pub fn send_each(&mut self, mut send: impl FnMut(&mut Request, &Encoded) -> Option<Vec<u8>>) {
+    pub(crate) fn send_each(
+        &mut self,
+        mut send: impl FnMut(&mut Request, &Encoded) -> Option<Vec<u8>>,
+    ) {
         while let Some(entry) = self.entries.get_mut(self.sent) {
             self.sent += 1;
             let Entry::Request(request) = entry else { continue };
@@ -331,7 +339,7 @@ impl Queue {
 
     /// Writes the replies whose turn has come, and moves the cursor to the next request in flight.
     #[inline]
-    pub fn advance(&mut self, output: &mut Vec<u8>, topology: &mut Topology) {
+    pub(crate) fn advance(&mut self, output: &mut Vec<u8>, topology: &mut Topology) {
         while self.cursor < self.sent && self.current().is_none() {
             self.cursor += 1;
         }
@@ -373,7 +381,7 @@ impl Queue {
 
     /// The request in flight that the cursor waits for, and its shard.
     #[inline]
-    pub fn current(&self) -> Option<(&Request, ShardId)> {
+    pub(crate) fn current(&self) -> Option<(&Request, ShardId)> {
         match self.entries.get(self.cursor)? {
             Entry::Request(request) => Some((request, request.sent_to?)),
             _ => None,
@@ -381,19 +389,19 @@ impl Queue {
     }
 
     /// The request that the cursor waits for, or else the first that is unanswered.
-    pub fn awaited(&self) -> Option<&Request> {
+    pub(crate) fn awaited(&self) -> Option<&Request> {
         let mut entries = self.entries.get(self.cursor).into_iter().chain(&self.entries);
         entries.find_map(Entry::request)
     }
 
     /// Whether the reply to the current request is the next that the client gets.
     #[inline]
-    pub fn is_at_front(&self) -> bool {
+    pub(crate) fn is_at_front(&self) -> bool {
         self.cursor == 0
     }
 
     /// The requests after the current one that have this target.
-    pub fn later_for(&self, target: Target) -> impl Iterator<Item = &Request> {
+    pub(crate) fn later_for(&self, target: Target) -> impl Iterator<Item = &Request> {
         self.entries.range(self.cursor + 1..).filter_map(move |entry| match entry {
             Entry::Request(it) if it.target == target => Some(it),
             _ => None,
@@ -401,7 +409,7 @@ impl Queue {
     }
 
     /// Whether a read for this target may be unanswered. Only a short queue is searched.
-    pub fn may_read(&self, target: Target) -> bool {
+    pub(crate) fn may_read(&self, target: Target) -> bool {
         self.entries.len() > 64
             || self.entries.iter().any(|entry| {
                 matches!(entry, Entry::Request(it) if it.target == target && it.kind == Kind::Read)
@@ -410,7 +418,7 @@ impl Queue {
 
     /// Answers the current request.
     #[inline]
-    pub fn answer(&mut self, reply: &[u8], output: &mut Vec<u8>) {
+    pub(crate) fn answer(&mut self, reply: &[u8], output: &mut Vec<u8>) {
         self.cursor += 1;
         if self.cursor == 1 {
             output.extend_from_slice(reply);
@@ -422,7 +430,7 @@ impl Queue {
     }
 
     /// Leaves the current request to the next round.
-    pub fn retry(&mut self) {
+    pub(crate) fn retry(&mut self) {
         if let Entry::Request(request) = &mut self.entries[self.cursor] {
             (request.sent_to, self.is_stalled) = (None, true);
         }
@@ -430,7 +438,10 @@ impl Queue {
 
     /// Replaces arguments, by position, in the last command of its only request. Precondition: that
     /// is not in flight.
-    pub fn replace_arguments(&mut self, change: impl FnOnce(&[&[u8]]) -> Vec<(usize, Vec<u8>)>) {
+    pub(crate) fn replace_arguments(
+        &mut self,
+        change: impl FnOnce(&[&[u8]]) -> Vec<(usize, Vec<u8>)>,
+    ) {
         let Some(Entry::Request(request)) = self.entries.front_mut() else { return };
         let old = std::mem::take(&mut self.encoded);
         let (start, mut argv) = old.last_command(request.bytes.clone());
@@ -445,7 +456,7 @@ impl Queue {
     }
 
     /// Precondition: no request is in flight.
-    pub fn begin_round(&mut self) {
+    pub(crate) fn begin_round(&mut self) {
         (self.sent, self.cursor, self.is_stalled) = (0, 0, false);
         // The time that a message has waited for other requests does not count towards its timeout.
         let first = self.entries.iter().find_map(Entry::request);
@@ -454,7 +465,7 @@ impl Queue {
     }
 
     /// Precondition: it is empty.
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.encoded.bytes.clear();
         self.encoded.shared.clear();
         (self.start, self.retained_bytes, self.is_stalled) = (0, 0, false);

@@ -20,11 +20,11 @@ pub(crate) struct Reader {
     elements_left: usize,
     string_left: usize,
     /// The beginning of that reply has been taken.
-    pub is_cut: bool,
+    pub(crate) is_cut: bool,
 }
 
 impl Reader {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             input: Vec::new(),
             start: 0,
@@ -35,7 +35,7 @@ impl Reader {
         }
     }
 
-    pub fn append(&mut self, bytes: &[u8]) {
+    pub(crate) fn append(&mut self, bytes: &[u8]) {
         self.input.drain(..self.start);
         (self.start, self.end) = (0, self.end - self.start);
         self.input.extend_from_slice(bytes);
@@ -43,7 +43,7 @@ impl Reader {
 
     /// Returns whether the current reply is complete.
     #[inline]
-    pub fn scan(&mut self) -> bool {
+    pub(crate) fn scan(&mut self) -> bool {
         loop {
             let skipped = self.string_left.min(self.input.len() - self.end);
             self.end += skipped;
@@ -66,30 +66,30 @@ impl Reader {
 
     /// What [`Self::take`] would return.
     #[inline]
-    pub fn peek(&self) -> &[u8] {
+    pub(crate) fn peek(&self) -> &[u8] {
         &self.input[self.start..self.end]
     }
 
     /// Takes the current reply, or as much of it as has been scanned.
     #[inline]
-    pub fn take(&mut self) -> &[u8] {
+    pub(crate) fn take(&mut self) -> &[u8] {
         self.is_cut = self.elements_left + self.string_left > 0;
         self.elements_left += usize::from(!self.is_cut);
         &self.input[std::mem::replace(&mut self.start, self.end)..self.end]
     }
 
     #[inline]
-    pub fn unread(&self) -> &[u8] {
+    pub(crate) fn unread(&self) -> &[u8] {
         &self.input[self.start..]
     }
 
-    pub fn capacity(&self) -> usize {
+    pub(crate) fn capacity(&self) -> usize {
         self.input.capacity()
     }
 
     /// Frees what has been taken, if that is all of the buffer or most of a large one.
     #[inline]
-    pub fn trim(&mut self) {
+    pub(crate) fn trim(&mut self) {
         let unread = self.unread().len();
         if unread == 0 && self.capacity() > KEPT_BYTES_MAX
             || self.start > unread + CLIENT_OUTPUT_SOFT_BYTES

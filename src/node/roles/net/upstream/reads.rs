@@ -23,26 +23,26 @@ pub(crate) struct Reads {
 
 impl Reads {
     #[inline]
-    pub fn has_any(&self) -> bool {
+    pub(crate) fn has_any(&self) -> bool {
         self.has_any
     }
 
     /// Whether to log a light read, after which replies of `expected_bytes` are in flight. Its
     /// receipt would be older than the repeat of an earlier read that is not logged.
     #[inline]
-    pub fn logs_next(&self, expected_bytes: impl FnOnce() -> usize) -> bool {
+    pub(crate) fn logs_next(&self, expected_bytes: impl FnOnce() -> usize) -> bool {
         self.mixed_pipelines > 0 && !self.has_unlogged && expected_bytes() <= LOGGED_BYTES_MAX
     }
 
     #[inline]
-    pub fn note_sent(&mut self, is_logged: bool) {
+    pub(crate) fn note_sent(&mut self, is_logged: bool) {
         self.has_any = true;
         self.has_unlogged |= !is_logged;
     }
 
     /// Whether a write must wait for the earlier replies. `may_conflict` says whether one of them
     /// is a read of its slot.
-    pub fn holds_write(&mut self, may_conflict: impl FnOnce() -> bool) -> bool {
+    pub(crate) fn holds_write(&mut self, may_conflict: impl FnOnce() -> bool) -> bool {
         let follows =
             (self.has_unlogged || self.mixed_pipelines < MIXED_PIPELINES) && may_conflict();
         if follows {
@@ -51,7 +51,7 @@ impl Reads {
         follows && self.has_unlogged
     }
 
-    pub fn end_pipeline(&mut self) {
+    pub(crate) fn end_pipeline(&mut self) {
         *self = Self { mixed_pipelines: self.mixed_pipelines.saturating_sub(1), ..Self::default() };
     }
 }

@@ -15,16 +15,16 @@ use super::queue::Target;
 pub(crate) type ShardId = u16;
 
 pub(crate) struct Topology {
-    pub shard: Arc<Shard>,
-    pub layout: Layout,
-    pub own: ShardId,
+    pub(crate) shard: Arc<Shard>,
+    pub(crate) layout: Layout,
+    pub(crate) own: ShardId,
     /// The shards that have not left, by name.
-    pub members: Vec<ShardId>,
+    pub(crate) members: Vec<ShardId>,
     /// Counts the changes of any shard's slots, and of those of this node's shard.
-    pub version: u64,
-    pub own_version: u64,
+    pub(crate) version: u64,
+    pub(crate) own_version: u64,
     /// The scripts that have been copied, each with the members that did not confirm that in time.
-    pub scripts: BTreeMap<Vec<u8>, Vec<ShardId>>,
+    pub(crate) scripts: BTreeMap<Vec<u8>, Vec<ShardId>>,
     names: Vec<String>,
     fingerprints: Vec<u64>,
     ownerships: Vec<Arc<Ownership>>,
@@ -34,22 +34,22 @@ pub(crate) struct Topology {
 
 /// A shard's part of one slot map.
 pub(crate) struct Ownership {
-    pub shard: ShardId,
+    pub(crate) shard: ShardId,
     /// `None` if the shard has left.
-    pub incarnation: Option<Incarnation>,
-    pub fingerprint: u64,
-    pub claims: BTreeMap<Epoch, SlotSet>,
+    pub(crate) incarnation: Option<Incarnation>,
+    pub(crate) fingerprint: u64,
+    pub(crate) claims: BTreeMap<Epoch, SlotSet>,
     /// Of the claims. Unlike the fingerprint, it differs after a slot has left and returned.
-    pub digest: u64,
+    pub(crate) digest: u64,
 }
 
 impl Ownership {
-    pub fn slots(&self) -> SlotSet {
+    pub(crate) fn slots(&self) -> SlotSet {
         self.claims.values().flat_map(SlotSet::ranges).collect()
     }
 
     /// The slots that no migration has touched, since each raises their epoch.
-    pub fn unchanged_since(&self, earlier: &Self) -> SlotSet {
+    pub(crate) fn unchanged_since(&self, earlier: &Self) -> SlotSet {
         let kept = |(epoch, slots)| Some(earlier.claims.get(epoch)?.intersection(slots));
         let parts = Vec::from_iter(self.claims.iter().filter_map(kept));
         parts.iter().flat_map(SlotSet::ranges).collect()
@@ -57,7 +57,7 @@ impl Ownership {
 }
 
 impl Topology {
-    pub fn new(shard: &Arc<Shard>) -> Self {
+    pub(crate) fn new(shard: &Arc<Shard>) -> Self {
         Self {
             shard: Arc::clone(shard),
             layout: shard.layout(),
@@ -73,7 +73,7 @@ impl Topology {
         }
     }
 
-    pub fn update(&mut self, shard: &Arc<Shard>) {
+    pub(crate) fn update(&mut self, shard: &Arc<Shard>) {
         let view = shard.view();
         let life = |record: &Record| record.incarnation;
         if view.members().map(life).ne(self.shard.view().members().map(life)) {
@@ -106,33 +106,33 @@ impl Topology {
     }
 
     #[inline]
-    pub fn resolve(&self, target: Target) -> Option<ShardId> {
+    pub(crate) fn resolve(&self, target: Target) -> Option<ShardId> {
         match target {
             Target::Slot(slot) => self.owners[self.owners.partition_point(|it| it.0 <= slot) - 1].1,
             Target::Shard(shard) => Some(shard),
         }
     }
 
-    pub fn has_script(&self, sha: &[u8], target: Target) -> bool {
+    pub(crate) fn has_script(&self, sha: &[u8], target: Target) -> bool {
         let shard = self.resolve(target);
         self.scripts.get(sha).is_some_and(|missed| missed.iter().all(|it| Some(*it) != shard))
     }
 
-    pub fn name(&self, shard: ShardId) -> &str {
+    pub(crate) fn name(&self, shard: ShardId) -> &str {
         &self.names[usize::from(shard)]
     }
 
     /// `None` if the shard has left.
-    pub fn record(&self, shard: ShardId) -> Option<&Record> {
+    pub(crate) fn record(&self, shard: ShardId) -> Option<&Record> {
         self.shard.view().shard(self.name(shard)).filter(|record| !record.is_removed)
     }
 
     /// Two nodes agree on the layout and a shard's slots if they agree on this. No slots give 0.
-    pub fn fingerprint(&self, shard: ShardId) -> u64 {
+    pub(crate) fn fingerprint(&self, shard: ShardId) -> u64 {
         self.fingerprints[usize::from(shard)]
     }
 
-    pub fn ownership(&self, shard: ShardId) -> Arc<Ownership> {
+    pub(crate) fn ownership(&self, shard: ShardId) -> Arc<Ownership> {
         Arc::clone(&self.ownerships[usize::from(shard)])
     }
 
@@ -150,18 +150,18 @@ impl Topology {
     }
 
     /// The members that have slots.
-    pub fn owners(&self) -> Vec<ShardId> {
+    pub(crate) fn owners(&self) -> Vec<ShardId> {
         self.members.iter().copied().filter(|shard| self.fingerprint(*shard) != 0).collect()
     }
 
     /// The shard that orders changes to users, functions and settings.
-    pub fn ordering_shard(&self) -> ShardId {
+    pub(crate) fn ordering_shard(&self) -> ShardId {
         let name = self.shard.view().ordering_shard().map(|record| record.name.as_str());
         self.members.iter().copied().find(|it| Some(self.name(*it)) == name).unwrap_or(self.own)
     }
 
     /// All members, starting with this node's shard.
-    pub fn own_first(&self) -> Vec<ShardId> {
+    pub(crate) fn own_first(&self) -> Vec<ShardId> {
         let others = self.members.iter().copied().filter(|shard| *shard != self.own);
         std::iter::once(self.own).chain(others).collect()
     }

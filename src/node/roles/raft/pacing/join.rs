@@ -10,23 +10,23 @@ use crate::raft::{ProgressState, Raft};
 const PROMOTION_MS: Millis = 2000;
 
 pub(super) struct Join {
-    pub member: MemberId,
-    pub round: u64,
+    pub(crate) member: MemberId,
+    pub(crate) round: u64,
     /// The backlog consists of the entries after `matched`, up to `counted`.
-    pub matched: Index,
+    pub(crate) matched: Index,
     counted: Index,
     /// The size of the entries since the snapshot.
     appended: usize,
-    pub transfer: Transfer,
-    pub pacer: Pacer,
-    pub is_paced: bool,
-    pub paced_ms: Millis,
+    pub(crate) transfer: Transfer,
+    pub(crate) pacer: Pacer,
+    pub(crate) is_paced: bool,
+    pub(crate) paced_ms: Millis,
     began_ms: Millis,
     caught_up_ms: Option<Millis>,
 }
 
 impl Join {
-    pub fn new(delivery: &Delivery, now_ms: Millis) -> Self {
+    pub(crate) fn new(delivery: &Delivery, now_ms: Millis) -> Self {
         Self {
             member: delivery.peer,
             round: delivery.round,
@@ -44,7 +44,13 @@ impl Join {
 
     /// Updates `transfer`. The backlog may reach `log_bytes` or the size of the snapshot, whichever
     /// is larger.
-    pub fn measure(&mut self, raft: &Raft, delivery: &Delivery, copies: usize, log_bytes: usize) {
+    pub(crate) fn measure(
+        &mut self,
+        raft: &Raft,
+        delivery: &Delivery,
+        copies: usize,
+        log_bytes: usize,
+    ) {
         let peer = raft.peer_status(self.member);
         let matched = peer.map_or(self.matched, |it| it.match_index.max(self.matched));
         let last = raft.last_log_id().index;
@@ -70,7 +76,7 @@ impl Join {
     }
 
     /// Whether the member needs no more help.
-    pub fn check_finished(&mut self, raft: &Raft, now_ms: Millis) -> bool {
+    pub(crate) fn check_finished(&mut self, raft: &Raft, now_ms: Millis) -> bool {
         let Some(peer) = raft.peer_status(self.member) else { return true };
         let is_near =
             self.transfer.backlog < CAUGHT_UP_BYTES || self.matched >= raft.commit_index();
@@ -83,7 +89,7 @@ impl Join {
             || now_ms >= since_ms + PROMOTION_MS
     }
 
-    pub fn status(&self, room: usize, now_ms: Millis) -> JoinStatus {
+    pub(crate) fn status(&self, room: usize, now_ms: Millis) -> JoinStatus {
         let delivered = self.transfer.delivered as u64;
         let left = bytes_to_go(&self.transfer, self.appended, room);
         let percent = (100 * delivered / (delivered + left).max(1)).min(99);

@@ -33,13 +33,17 @@ struct Released {
 }
 
 impl LargeWrites {
-    pub fn push(&mut self, client: ClientHandle, attachments: &[Attachment]) {
+    pub(crate) fn push(&mut self, client: ClientHandle, attachments: &[Attachment]) {
         let buffers = attachments.iter().map(|it| (it.id, Arc::downgrade(&it.buffer)));
         self.waiting.push((client, buffers.collect()));
     }
 
     /// Calls `start` for each write that may be pre-replicated now.
-    pub fn release(&mut self, now_ms: Millis, mut start: impl FnMut(ClientHandle, &[Attachment])) {
+    pub(crate) fn release(
+        &mut self,
+        now_ms: Millis,
+        mut start: impl FnMut(ClientHandle, &[Attachment]),
+    ) {
         let Self { allowance, waiting, released } = self;
         released.retain(|it| allowance.is_some() && now_ms < it.counts_until_ms);
         let mut spent: usize = released.iter().map(|it| it.bytes).sum();
@@ -61,7 +65,7 @@ impl LargeWrites {
         });
     }
 
-    pub fn on_pre_replicated(&mut self, client: ClientHandle, now_ms: Millis) {
+    pub(crate) fn on_pre_replicated(&mut self, client: ClientHandle, now_ms: Millis) {
         for it in self.released.iter_mut().filter(|it| it.client == client) {
             it.counts_until_ms = it.counts_until_ms.min(now_ms + FEEDBACK_MS);
         }

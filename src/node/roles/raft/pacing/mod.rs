@@ -38,7 +38,7 @@ const EVICTED_SHARE_MAX: usize = 8;
 pub(super) struct Pacing {
     joins: Vec<Join>,
     exports: [Pacer; 2],
-    pub large_writes: LargeWrites,
+    pub(crate) large_writes: LargeWrites,
     /// How much smaller a cache should be until the joins end.
     evicted_bytes: usize,
     ticked_ms: Millis,
@@ -46,7 +46,7 @@ pub(super) struct Pacing {
 
 impl Pacing {
     /// `log_bytes` is the configured size of the log.
-    pub fn tick(
+    pub(crate) fn tick(
         &mut self,
         member: &mut MemberState,
         shared: &Shared,
@@ -90,14 +90,14 @@ impl Pacing {
     }
 
     /// Pre-replicates the large writes that need not wait.
-    pub fn start_large_writes(&mut self, ring: &mut Ring, member: &mut MemberState) {
+    pub(crate) fn start_large_writes(&mut self, ring: &mut Ring, member: &mut MemberState) {
         self.large_writes.release(self.ticked_ms, |client, attachments| {
             member.links.hand_out(ring, (client.stream, client.connection), attachments);
         });
     }
 
     /// By how much a cache should shrink to make room for the log.
-    pub fn evicted_bytes(&self, shared: &Shared) -> usize {
+    pub(crate) fn evicted_bytes(&self, shared: &Shared) -> usize {
         self.evicted_bytes.min(shared.apply.planned_bound.load(Relaxed) / EVICTED_SHARE_MAX)
     }
 

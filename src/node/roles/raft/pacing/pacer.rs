@@ -43,15 +43,15 @@ const ITEM_BYTES_PER_MS: usize = 2000;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Memory {
     /// What transfers should take at most, in addition to what they have.
-    pub room: usize,
+    pub(crate) room: usize,
     /// What a batch that overdraws its credit can safely take.
-    pub headroom: usize,
+    pub(crate) headroom: usize,
     /// What a transfer may retain under any pressure.
-    pub floor: usize,
+    pub(crate) floor: usize,
 }
 
 impl Memory {
-    pub fn room_for(self, transfer: &Transfer) -> usize {
+    pub(crate) fn room_for(self, transfer: &Transfer) -> usize {
         let guaranteed = self.floor.saturating_sub(transfer.backlog + transfer.copies);
         self.room.max(guaranteed).min(transfer.room)
     }
@@ -73,7 +73,12 @@ pub(super) struct Pacer {
 impl Pacer {
     /// What writers may append in the next tick. `None` if the receiver is stuck, since they would
     /// starve.
-    pub fn tick(&mut self, now: Transfer, memory: Memory, step_ms: Millis) -> Option<Allowance> {
+    pub(crate) fn tick(
+        &mut self,
+        now: Transfer,
+        memory: Memory,
+        step_ms: Millis,
+    ) -> Option<Allowance> {
         let room = memory.room_for(&now);
         // A transfer that goes backwards is a new one.
         let last = self.last.filter(|it| it.delivered <= now.delivered).unwrap_or_else(|| {
@@ -123,7 +128,7 @@ impl Pacer {
     }
 
     /// Restarts the timeout, because the receiver was not to blame.
-    pub fn excuse(&mut self) {
+    pub(crate) fn excuse(&mut self) {
         self.idle_ms = 0;
     }
 

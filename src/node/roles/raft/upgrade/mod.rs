@@ -62,7 +62,7 @@ pub(super) fn publish_log_level(raft: &Raft, shared: &Shared) -> Level {
 
 impl Upgrade {
     /// On the leader, raises the level if all members support a higher one.
-    pub fn tick(
+    pub(crate) fn tick(
         &mut self,
         raft: &mut Raft,
         links: &Links,
@@ -89,13 +89,13 @@ impl Upgrade {
     }
 
     /// Why the level is not being raised, as far as this node knows.
-    pub fn held_by(&self) -> Option<String> {
+    pub(crate) fn held_by(&self) -> Option<String> {
         self.obstacle.as_ref().map(|it| it.why.to_string())
     }
 
     /// Logs the refusal of an applicant whose binary is too old. It is logged only once, because
     /// the applicant retries several times a second.
-    pub fn on_refusal(&mut self, refusal: &Refusal) {
+    pub(crate) fn on_refusal(&mut self, refusal: &Refusal) {
         if let Refusal::Level { slot, text } = refusal
             && self.refused != *slot
         {

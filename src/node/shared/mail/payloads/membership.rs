@@ -5,7 +5,7 @@ use crate::raft::{LogId, Witness};
 
 /// The conditions that RAFT.WAIT_READY can wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ready {
+pub(crate) enum Ready {
     /// The node serves its clients.
     Serves,
     /// In a rolling restart, the next node may be stopped.
@@ -14,7 +14,7 @@ pub enum Ready {
 
 /// The leader's answer to a member that wants to shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Permission {
+pub(crate) enum Permission {
     /// The member may exit: the cluster keeps its quorum, or has no other node.
     Go,
     /// The member must leave the cluster so that the others keep a quorum. None of the missing
@@ -35,7 +35,7 @@ impl Permission {
     }
 
     /// The reply to RAFT.NODE ENDS with ASK.
-    pub fn word(self) -> &'static str {
+    pub(crate) fn word(self) -> &'static str {
         match self {
             Self::Go => "GO",
             Self::Leave => "LEAVE",
@@ -47,43 +47,43 @@ impl Permission {
 
 /// A node's view of its cluster, on which it bases a graceful shutdown.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Standing {
-    pub id: MemberId,
-    pub boot: Boot,
+pub(crate) struct Standing {
+    pub(crate) id: MemberId,
+    pub(crate) boot: Boot,
     /// The leader's answer, if this node leads.
-    pub own_permission: Option<Permission>,
+    pub(crate) own_permission: Option<Permission>,
     /// The client address of the leader, if another node leads.
-    pub leader: Option<String>,
+    pub(crate) leader: Option<String>,
     /// Client addresses of the other voters.
-    pub others: Vec<String>,
+    pub(crate) others: Vec<String>,
     /// Client addresses of the other voters that are connected and not shutting down.
     pub(crate) staying: Vec<String>,
     /// Other voters to which this node has no link.
-    pub missing: Vec<MemberId>,
+    pub(crate) missing: Vec<MemberId>,
     /// Describes a link that the other voters lack, if they need this node as their relay.
     pub(crate) missing_link: Option<String>,
 }
 
 /// What answered at each voter's address, in two rounds of probing.
 #[derive(Debug)]
-pub struct ProbeAnswers {
-    pub before: Vec<(MemberId, Witness)>,
-    pub after: Vec<(MemberId, Witness)>,
+pub(crate) struct ProbeAnswers {
+    pub(crate) before: Vec<(MemberId, Witness)>,
+    pub(crate) after: Vec<(MemberId, Witness)>,
     /// A voter that has already recovered the cluster without this node.
-    pub recovered: Option<MemberId>,
+    pub(crate) recovered: Option<MemberId>,
     /// Where the raft role sends its verdict, if it decides to recover.
-    pub verdict: flume::Sender<Verdict>,
+    pub(crate) verdict: flume::Sender<Verdict>,
 }
 
 #[derive(Debug)]
-pub struct Verdict {
-    pub last: LogId,
-    pub survivors: Vec<MemberId>,
+pub(crate) struct Verdict {
+    pub(crate) last: LogId,
+    pub(crate) survivors: Vec<MemberId>,
 }
 
 /// Progress of the liveness probe, for the raft role.
 #[derive(Debug)]
-pub enum ProbeNews {
+pub(crate) enum ProbeNews {
     Answers(ProbeAnswers),
     /// All other survivors have yielded to this node, whose log ends here.
     Clear(LogId),

@@ -5,32 +5,32 @@ use std::sync::atomic::AtomicUsize;
 
 use crate::shard::{JobId, Progress};
 
-pub enum Order {
+pub(crate) enum Order {
     /// Start to produce the data of a job. It ends when the task drops the receiver.
     Begin(Box<Feed>),
     /// The queue has room again, or its receiver is gone.
     Wake,
 }
 
-pub struct Feed {
-    pub id: JobId,
+pub(crate) struct Feed {
+    pub(crate) id: JobId,
     /// The bytes of data that the target has room for.
-    pub room: usize,
-    pub items: flume::Sender<Item>,
-    pub backlog: Arc<Backlog>,
+    pub(crate) room: usize,
+    pub(crate) items: flume::Sender<Item>,
+    pub(crate) backlog: Arc<Backlog>,
 }
 
 /// The bytes that the task has yet to send.
 #[derive(Default)]
-pub struct Backlog {
+pub(crate) struct Backlog {
     /// The pieces in the queue. The apply role adds none while they exceed
     /// [`crate::base::limits::MIGRATION_QUEUE_BYTES`].
-    pub queued: AtomicUsize,
+    pub(crate) queued: AtomicUsize,
     /// The effects that are still in the engine.
-    pub recorded: AtomicUsize,
+    pub(crate) recorded: AtomicUsize,
 }
 
-pub enum Item {
+pub(crate) enum Item {
     /// A piece of a unit, and the keys so far.
     Piece(Vec<u8>, Progress),
     /// All keys have been queued. Only effects follow.

@@ -1,7 +1,7 @@
 //! The data that features put into [messages](super). It is defined here so that the
 //! mailboxes depend on no feature.
 
-pub mod membership;
-pub mod migration;
-pub mod moving;
-pub mod transfer;
+pub(crate) mod membership;
+pub(crate) mod migration;
+pub(crate) mod moving;
+pub(crate) mod transfer;

@@ -5,19 +5,19 @@ use std::time::Instant;
 use crate::config::HostPort;
 
 /// Asks a net role to notify its clients. It is repeated until they have left.
-pub struct Move {
+pub(crate) struct Move {
     /// Identifies this shutdown. A connection pool acts only once on each id.
-    pub id: u64,
-    pub destination: Destination,
+    pub(crate) id: u64,
+    pub(crate) destination: Destination,
     /// When the remaining connections are closed.
-    pub deadline: Instant,
+    pub(crate) deadline: Instant,
     /// Receives the number of clients that are worth waiting for.
-    pub remaining: flume::Sender<usize>,
+    pub(crate) remaining: flume::Sender<usize>,
 }
 
 /// Where a stopping node can send its clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Destination {
+pub(crate) enum Destination {
     /// To the address that each client was configured with, which should be a load balancer's.
     Configured,
     Fixed(HostPort),

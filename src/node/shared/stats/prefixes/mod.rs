@@ -17,38 +17,38 @@ const ROWS_MAX: usize = 20;
 const SHARES_MIN: [f64; 2] = [0.001, 0.01];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PrefixTable {
+pub(crate) struct PrefixTable {
     /// The largest first.
-    pub rows: Vec<Row>,
-    pub other: Option<Totals>,
+    pub(crate) rows: Vec<Row>,
+    pub(crate) other: Option<Totals>,
     /// Whether the figures come from a sample rather than from all keys.
-    pub is_estimate: bool,
+    pub(crate) is_estimate: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Row {
-    pub database: u8,
+pub(crate) struct Row {
+    pub(crate) database: u8,
     /// See [`patterns::Groups`].
-    pub pattern: String,
-    pub totals: Totals,
+    pub(crate) pattern: String,
+    pub(crate) totals: Totals,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Totals {
-    pub keys: u64,
-    pub bytes: u64,
-    pub no_ttl_bytes: u64,
+pub(crate) struct Totals {
+    pub(crate) keys: u64,
+    pub(crate) bytes: u64,
+    pub(crate) no_ttl_bytes: u64,
     /// `None` if the policy does not record reads.
-    pub idle_bytes: Option<u64>,
+    pub(crate) idle_bytes: Option<u64>,
     /// What compression saves; `bytes` is what remains.
-    pub saved_bytes: u64,
+    pub(crate) saved_bytes: u64,
     /// What it would save of the plain values; `None` if it was tried on none of them.
-    pub savable_bytes: Option<u64>,
+    pub(crate) savable_bytes: Option<u64>,
 }
 
 impl PrefixTable {
     /// Takes up to a few tenths of a second, so it must not run on a core.
-    pub fn of(sample: &KeySample, tries_compression: bool) -> Self {
+    pub(crate) fn of(sample: &KeySample, tries_compression: bool) -> Self {
         let estimates = sample.estimates(tries_compression);
         let bytes: f64 = estimates.iter().map(|it| it.bytes).sum();
         let mut by_database = BTreeMap::<u8, Vec<&Estimate<'_>>>::new();
@@ -68,7 +68,7 @@ impl PrefixTable {
     }
 
     /// Adds up the tables of several shards.
-    pub fn merged(tables: &[&Self]) -> Self {
+    pub(crate) fn merged(tables: &[&Self]) -> Self {
         let mut sums = BTreeMap::<(u8, &str), Totals>::new();
         for Row { database, pattern, totals } in tables.iter().flat_map(|it| &it.rows) {
             let sum = sums.entry((*database, pattern));
@@ -92,7 +92,7 @@ impl PrefixTable {
     }
 
     /// `None` if there are no keys.
-    pub fn total(&self) -> Option<Totals> {
+    pub(crate) fn total(&self) -> Option<Totals> {
         self.rows.iter().map(|it| it.totals).chain(self.other).reduce(Totals::plus)
     }
 }
@@ -151,7 +151,7 @@ impl Totals {
     }
 
     /// The names are those of INFO and of the JSON.
-    pub fn parts(self) -> [(&'static str, Option<u64>); 6] {
+    pub(crate) fn parts(self) -> [(&'static str, Option<u64>); 6] {
         [
             ("keys", Some(self.keys)),
             ("bytes", Some(self.bytes)),
@@ -163,7 +163,7 @@ impl Totals {
     }
 
     /// The inverse of [`Self::parts`].
-    pub fn from_parts(part: impl Fn(&str) -> Option<u64>) -> Option<Self> {
+    pub(crate) fn from_parts(part: impl Fn(&str) -> Option<u64>) -> Option<Self> {
         Some(Self {
             keys: part("keys")?,
             bytes: part("bytes")?,

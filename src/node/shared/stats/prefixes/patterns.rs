@@ -21,20 +21,20 @@ const SHORT_TOKENS_MAX: usize = 64;
 /// A longer word that looks like an id is taken for one unless it repeats.
 const VERSION_BYTES_MAX: usize = 4;
 
-pub struct Name<'a> {
-    pub bytes: &'a [u8],
+pub(crate) struct Name<'a> {
+    pub(crate) bytes: &'a [u8],
     /// Whether the name continues after `bytes`.
-    pub is_cut: bool,
+    pub(crate) is_cut: bool,
     /// The memory that it stands for.
-    pub weight: f64,
+    pub(crate) weight: f64,
 }
 
 /// For each pattern, the positions of its names. A pattern is printable ASCII without spaces or
 /// commas; `*` is its wildcard, and a backslash starts an escape.
-pub type Groups = BTreeMap<String, Vec<usize>>;
+pub(crate) type Groups = BTreeMap<String, Vec<usize>>;
 
 /// Names that weigh less than `weight_min` together get no pattern of their own.
-pub fn group(names: &[Name<'_>], weight_min: f64) -> Groups {
+pub(crate) fn group(names: &[Name<'_>], weight_min: f64) -> Groups {
     let cursor = |(position, name)| Cursor { position, name, at: 0, is_binary: is_binary(name) };
     let mut grouper = Grouper { weight_min, groups: Groups::new() };
     grouper.split("", false, names.iter().enumerate().map(cursor).collect());

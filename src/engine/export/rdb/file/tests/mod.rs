@@ -18,7 +18,7 @@ struct Bytes<'a>(&'a [u8]);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("it ends")]
-pub struct Ends;
+pub(crate) struct Ends;
 
 impl Feed for Bytes<'_> {
     type Error = Ends;
@@ -33,7 +33,7 @@ impl Feed for Bytes<'_> {
 
 type Read = std::result::Result<Vec<Item>, FileError<Ends>>;
 
-pub fn read(bytes: &[u8]) -> Read {
+pub(crate) fn read(bytes: &[u8]) -> Read {
     let mut reader = FileReader::new(Bytes(bytes));
     let mut items = Vec::new();
     loop {
@@ -46,7 +46,7 @@ pub fn read(bytes: &[u8]) -> Read {
 }
 
 /// The parts of a valid file.
-pub fn parts_of(bytes: &[u8]) -> impl Iterator<Item = Part> {
+pub(crate) fn parts_of(bytes: &[u8]) -> impl Iterator<Item = Part> {
     let mut reader = FileReader::new(Bytes(bytes));
     let items = std::iter::repeat_with(move || reader.next_item().unwrap());
     let items = items.take_while(|item| *item != Item::End);
@@ -54,7 +54,7 @@ pub fn parts_of(bytes: &[u8]) -> impl Iterator<Item = Part> {
 }
 
 /// Loads a part as an import does.
-pub fn accepts(
+pub(crate) fn accepts(
     engine: &mut Engine,
     Part { key, payload, goes_on, deadline_ms, .. }: &Part,
 ) -> bool {

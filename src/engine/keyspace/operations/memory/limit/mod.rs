@@ -73,14 +73,14 @@ impl Default for Limit {
 
 impl Limit {
     /// A `maxmemory` of 0 means unset.
-    pub fn configure(&mut self, maxmemory: usize, policy: Policy) {
+    pub(crate) fn configure(&mut self, maxmemory: usize, policy: Policy) {
         self.maxmemory = if maxmemory == 0 { UNLIMITED } else { maxmemory };
         self.policy = policy;
         self.derive();
     }
 
     #[inline]
-    pub fn low_watermark(&self) -> usize {
+    pub(crate) fn low_watermark(&self) -> usize {
         self.low_watermark
     }
 
@@ -163,11 +163,11 @@ impl Keyspace {
     }
 
     #[inline]
-    pub fn ceiling(&self) -> &Ceiling {
+    pub(crate) fn ceiling(&self) -> &Ceiling {
         &self.account.limit.ceiling
     }
 
-    pub fn set_ceiling(&mut self, mut ceiling: Ceiling) {
+    pub(crate) fn set_ceiling(&mut self, mut ceiling: Ceiling) {
         ceiling.deduction = self.ceiling().deduction;
         self.account.limit.ceiling = ceiling;
         self.account.limit.derive();
@@ -202,7 +202,7 @@ impl Keyspace {
 
     /// The size above which keys are evicted, or without an eviction policy, `maxmemory`.
     #[inline]
-    pub fn bound(&self) -> Option<usize> {
+    pub(crate) fn bound(&self) -> Option<usize> {
         Some(self.account.limit.bound).filter(|bound| *bound != UNLIMITED)
     }
 
@@ -213,7 +213,7 @@ impl Keyspace {
     }
 
     /// The bound of a cache while no voter is under memory pressure.
-    pub fn planned_bound(&self) -> Option<usize> {
+    pub(crate) fn planned_bound(&self) -> Option<usize> {
         Some(self.account.limit.planned_bound).filter(|bound| *bound != UNLIMITED)
     }
 
@@ -231,17 +231,18 @@ impl Keyspace {
 
     /// Whether the [bound](Self::bound) is exceeded.
     #[inline]
-    pub fn is_over_limit(&self) -> bool {
+    pub(crate) fn is_over_limit(&self) -> bool {
         self.memory() > self.account.limit.bound
     }
 
     /// The number of bytes by which the [bound](Self::bound) is exceeded.
-    pub fn excess(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn excess(&self) -> usize {
         self.memory().saturating_sub(self.account.limit.bound)
     }
 
     /// How many bytes of victims the leader should choose.
-    pub fn eviction_goal(&self) -> usize {
+    pub(crate) fn eviction_goal(&self) -> usize {
         self.memory().saturating_sub(self.account.limit.low_watermark)
     }
 
@@ -287,7 +288,7 @@ impl Keyspace {
     }
 
     /// Whether the policy covers a key that is neither a lock nor being migrated here.
-    pub fn has_evictable_key(&self) -> bool {
+    pub(crate) fn has_evictable_key(&self) -> bool {
         let receiving = self.numbers().take(self.migration.incoming_counts().len());
         let incoming: usize = receiving.map(|it| self.incoming_candidates(it)).sum();
         self.has_more_candidates_than(self.unprotected_lock_count() + incoming)
@@ -300,7 +301,7 @@ impl Keyspace {
 
     /// Whether this is a cache that has room for a write or can evict to make room.
     #[inline]
-    pub fn can_make_room(&self) -> bool {
+    pub(crate) fn can_make_room(&self) -> bool {
         self.account.limit.is_cache()
             && !self.imports
             && (!self.is_over_limit() || self.can_evict_to_bound())
@@ -308,7 +309,7 @@ impl Keyspace {
 
     /// How many more bytes may be written before writers must wait for eviction. `None` if they
     /// never have to.
-    pub fn write_room(&self) -> Option<usize> {
+    pub(crate) fn write_room(&self) -> Option<usize> {
         let (bound, target) = (self.bound()?, self.account.limit.target);
         let reserved = if target < bound && self.has_evictable_key() { bound - target } else { 0 };
         let soft_bound = bound.midpoint(self.hard_bound()) - reserved;
@@ -318,7 +319,7 @@ impl Keyspace {
 
     /// Whether commands that may allocate are rejected because `maxmemory` is exceeded.
     #[inline]
-    pub fn denies_growth(&self) -> bool {
+    pub(crate) fn denies_growth(&self) -> bool {
         self.memory() > self.account.limit.maxmemory && self.denies_growth_now()
     }
 
@@ -334,13 +335,13 @@ impl Keyspace {
 
     /// Whether commands that may allocate are rejected, because of `maxmemory` or the ceiling.
     #[inline]
-    pub fn rejects_growth(&self) -> bool {
+    pub(crate) fn rejects_growth(&self) -> bool {
         self.memory() >= self.account.limit.checked_bytes && self.growth_refusal().is_some()
     }
 
     /// Whether any commands may currently be rejected.
     #[inline]
-    pub fn refuses_some(&self) -> bool {
+    pub(crate) fn refuses_some(&self) -> bool {
         self.account.read_only
             || self.memory() >= self.account.limit.checked_bytes
                 && (self.has_database_limits() || self.growth_refusal().is_some())

@@ -93,7 +93,7 @@ pub(in crate::engine) enum Condition {
 }
 
 impl Condition {
-    pub fn parse(arg: &[u8]) -> Option<Self> {
+    pub(crate) fn parse(arg: &[u8]) -> Option<Self> {
         match () {
             () if is_word(arg, "NX") => Some(Self::IfNone),
             () if is_word(arg, "XX") => Some(Self::IfAny),
@@ -119,9 +119,9 @@ impl Condition {
 /// The deadline and condition given to HEXPIRE.
 #[derive(Clone, Copy)]
 pub(in crate::engine) struct Expiry {
-    pub condition: Condition,
-    pub deadline: StoredDeadline,
-    pub clock_ms: Millis,
+    pub(crate) condition: Condition,
+    pub(crate) deadline: StoredDeadline,
+    pub(crate) clock_ms: Millis,
 }
 
 impl Expiry {
@@ -161,7 +161,7 @@ impl Expiry {
     }
 
     /// Updates the named elements of the key, and returns the result code for each.
-    pub fn apply_all<K: Family>(
+    pub(crate) fn apply_all<K: Family>(
         &self,
         context: &mut Context<'_>,
         key: &[u8],
@@ -411,7 +411,7 @@ pub(in crate::engine) enum SetCondition {
 
 impl SetCondition {
     /// Whether the condition holds, given whether each element exists.
-    pub fn holds(self, mut exist: impl Iterator<Item = bool>) -> bool {
+    pub(crate) fn holds(self, mut exist: impl Iterator<Item = bool>) -> bool {
         match self {
             Self::Always => true,
             Self::IfNone => !exist.any(|exists| exists),
@@ -479,7 +479,7 @@ const fn command(
 }
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     command("hexpire", -6, GROW_FAST, hexpire, "7.4.0",
         "Sets the TTL of hash fields in seconds.")
         .takes("key:key#0 seconds:integer condition:oneof?(nx:token='NX' xx:token='XX' \

@@ -15,8 +15,8 @@ use crate::numbers::Millis;
 
 type Words<'a, 'b> = &'a [&'b [u8]];
 
-pub const TOO_FEW: CommandError = CommandError::text("ERR wrong number of arguments");
-pub const SEVERAL_CONDITIONS: CommandError =
+pub(crate) const TOO_FEW: CommandError = CommandError::text("ERR wrong number of arguments");
+pub(crate) const SEVERAL_CONDITIONS: CommandError =
     CommandError::text("ERR Multiple condition flags specified");
 const INVALID_COUNT: CommandError = CommandError::text("ERR invalid number of fields");
 
@@ -39,12 +39,12 @@ pub(super) fn names<'a, 'b, K: Family>(
 }
 
 /// The form of a command's `FIELDS <count> field ...`, and its errors.
-pub struct List {
+pub(crate) struct List {
     /// The number of arguments per counted item.
-    pub width: usize,
-    pub bad_count: CommandError,
+    pub(crate) width: usize,
+    pub(crate) bad_count: CommandError,
     /// The error if fewer than this many arguments follow the keyword.
-    pub truncated: (usize, CommandError),
+    pub(crate) truncated: (usize, CommandError),
 }
 
 impl List {
@@ -85,7 +85,7 @@ fn unknown_argument(arg: &[u8]) -> CommandError {
 }
 
 /// Parses a field's deadline, which must be between 0 and [`FIELD_DEADLINE_MAX_MS`].
-pub fn deadline(
+pub(crate) fn deadline(
     form: TimeForm,
     argument: &[u8],
     context: &Context<'_>,
@@ -113,7 +113,7 @@ pub fn deadline(
 impl TtlEffect {
     /// Parses the TTL option at the start of `args`, if there is one, into `effect`. Returns the
     /// remaining arguments. `bare` is the command's option without a time: KEEPTTL or PERSIST.
-    pub fn parse<'a, 'b>(
+    pub(crate) fn parse<'a, 'b>(
         effect: &mut Option<Self>,
         args: Words<'a, 'b>,
         bare: (&str, Self),
@@ -175,10 +175,10 @@ pub(super) fn hgetex<'a, 'b>(
 
 /// The options of HSETEX.
 pub(super) struct SetOptions {
-    pub effect: Option<TtlEffect>,
+    pub(crate) effect: Option<TtlEffect>,
     /// Valkey's NX and XX.
-    pub of_key: SetCondition,
-    pub of_fields: SetCondition,
+    pub(crate) of_key: SetCondition,
+    pub(crate) of_fields: SetCondition,
 }
 
 impl SetOptions {

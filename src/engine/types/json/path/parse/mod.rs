@@ -37,7 +37,11 @@ const WORD_OPERATORS: [&str; 8] =
     ["in", "nin", "subsetof", "anyof", "noneof", "sizeof", "size", "empty"];
 
 impl<'a> Path<'a> {
-    pub fn parse(text: &'a str, dialect: Dialect, meter: &Meter) -> Result<Self, CommandError> {
+    pub(crate) fn parse(
+        text: &'a str,
+        dialect: Dialect,
+        meter: &Meter,
+    ) -> Result<Self, CommandError> {
         let is_legacy = !text.strip_prefix('$').is_some_and(|rest| {
             let blanks = if dialect == Dialect::Standard { &WHITESPACE[..] } else { &[] };
             rest.is_empty() || rest.trim_start_matches(blanks).starts_with(['.', '['])

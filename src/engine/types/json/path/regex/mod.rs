@@ -54,7 +54,7 @@ enum Regex {
 pub(super) struct Patterns([BTreeMap<Box<[u8]>, Regex>; 3]);
 
 impl Patterns {
-    pub fn is_match(
+    pub(crate) fn is_match(
         &mut self,
         (pattern, usage): (&[u8], Usage),
         text: &[u8],

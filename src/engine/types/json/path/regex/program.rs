@@ -38,14 +38,14 @@ pub(super) struct Program {
 }
 
 impl Program {
-    pub fn compile(hir: &Hir, meter: &Meter) -> Result<Self, CommandError> {
+    pub(crate) fn compile(hir: &Hir, meter: &Meter) -> Result<Self, CommandError> {
         let mut compiler = Compiler { states: vec![State::Accept], meter };
         let (start, states) = (compiler.compile(hir, 0)?, compiler.states);
         let is_anchored = hir.properties().look_set_prefix().contains(Look::Start);
         Ok(Self { visited: vec![0; states.len()], states, start, is_anchored, round: 0 })
     }
 
-    pub fn is_match(&mut self, text: &str, meter: &Meter) -> Result<bool, Limit> {
+    pub(crate) fn is_match(&mut self, text: &str, meter: &Meter) -> Result<bool, Limit> {
         let (mut active, mut advanced) = (vec![self.start], Vec::new());
         let (mut chars, mut before) = (text.chars(), None);
         loop {

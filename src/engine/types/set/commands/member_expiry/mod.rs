@@ -191,7 +191,7 @@ macro_rules! ttl {
 }
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     command("saddex", -5, GROW_FAST, saddex, "Adds members together with their TTL.")
         .takes("key:key#0 condition:oneof?(mnx:token='MNX' mxx:token='MXX') \
             expiration:oneof?(seconds:integer='EX' milliseconds:integer='PX' \

@@ -26,7 +26,7 @@ pub(super) struct Comparison<'a> {
 }
 
 impl<'a> Comparison<'a> {
-    pub fn parse(arg: &[u8], with: &'a [u8]) -> Option<Self> {
+    pub(crate) fn parse(arg: &[u8], with: &'a [u8]) -> Option<Self> {
         let (is_of_digest, wants_equal) = match () {
             () if is_word(arg, "IFEQ") => (false, true),
             () if is_word(arg, "IFNE") => (false, false),
@@ -38,12 +38,12 @@ impl<'a> Comparison<'a> {
     }
 
     /// Whether both come from the same option.
-    pub fn is_like(&self, other: &Self) -> bool {
+    pub(crate) fn is_like(&self, other: &Self) -> bool {
         (self.is_of_digest, self.wants_equal) == (other.is_of_digest, other.wants_equal)
     }
 
     /// Whether the condition holds. A missing key is unequal to any string.
-    pub fn holds(&self, value: Option<ValueRef<'_>>) -> Result<bool> {
+    pub(crate) fn holds(&self, value: Option<ValueRef<'_>>) -> Result<bool> {
         let Some(value) = value else { return Ok(!self.wants_equal) };
         let string = StringValue::read(value)?;
         let is_equal = if self.is_of_digest {
@@ -106,7 +106,7 @@ fn delex(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 const PER_BYTE: &str = "O(N) where N is the length of the string, for digests; else O(1).";
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("delex", -2, Flags::of(&[Flags::WRITE, Flags::FAST]), Keys::FIRST, delex,
         Docs::new("string", "8.4.0", PER_BYTE,
             "Deletes a key if its string value meets a condition."))

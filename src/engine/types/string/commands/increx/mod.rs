@@ -306,7 +306,7 @@ fn store<N: Number>(
 const GROW_FAST: Flags = Flags::of(&[Flags::WRITE, Flags::DENYOOM, Flags::FAST]);
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("increx", -2, GROW_FAST, Keys::FIRST, increx,
         Docs::new("string", "8.8.0", "O(1)",
             "Increments a number within bounds, and sets its TTL."))

@@ -172,7 +172,7 @@ fn reply_matches(reply: &mut Reply, matches: &[Match], len: usize, options: &Opt
 const BOTH: Keys = Keys { first: 1, last: 2, step: 1 };
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("lcs", -3, Flags::READONLY, BOTH, lcs,
         Docs::new("string", "7.0.0", "O(N*M) for strings of N and M bytes.",
             "Finds the longest common subsequence of two strings."))

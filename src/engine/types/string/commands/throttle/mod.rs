@@ -238,7 +238,7 @@ fn store(context: &mut Context<'_>, key: &[u8], paid_at: u128, rate: Rate, text:
 }
 
 #[rustfmt::skip]
-pub static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("cl.throttle", -5, GROW_FAST, Keys::FIRST, throttle,
         Docs::new("string", "1.0.0", "O(1)",
             "Takes tokens from a rate limit, and reports whether that has failed."))

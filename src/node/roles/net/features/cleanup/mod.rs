@@ -42,22 +42,22 @@ struct Orphan {
 
 impl SessionCleanup {
     /// Whether nothing is left to propose.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.ended.is_empty()
     }
 
     /// Cancels a session's blocking command, even one that has not blocked yet. It keeps its locks.
-    pub fn cancel_blocking(&mut self, session: u64) {
+    pub(crate) fn cancel_blocking(&mut self, session: u64) {
         self.ended.push(Ended { session, insists: true, locks: HeldLocks::Stay });
     }
 
     /// The same for a session that carries on, whose later commands a retry could hit.
-    pub fn try_unblock(&mut self, session: u64) {
+    pub(crate) fn try_unblock(&mut self, session: u64) {
         self.ended.push(Ended { session, insists: false, locks: HeldLocks::Stay });
     }
 
     /// Removes the session from all nodes. Precondition: nothing more is sent to its client.
-    pub fn end_session(&mut self, client: &Client) {
+    pub(crate) fn end_session(&mut self, client: &Client) {
         let session = client.session.id;
         let locks = match client.lock {
             _ if !client.session.locks => HeldLocks::Stay,
@@ -75,7 +75,7 @@ impl SessionCleanup {
     /// Looks for the outcome of a LOCK in the replies to a closed connection. No command follows
     /// the LOCK, so the last segment of its pass decides.
     #[cold]
-    pub fn on_orphaned_replies(
+    pub(crate) fn on_orphaned_replies(
         &mut self,
         ticket: Ticket,
         segment: &Segment,
@@ -93,7 +93,7 @@ impl SessionCleanup {
 
     /// Releases the locks of the orphans in passes up to `ticket`, which are now answered.
     #[inline]
-    pub fn settle_orphans(&mut self, ticket: Ticket) {
+    pub(crate) fn settle_orphans(&mut self, ticket: Ticket) {
         if self.orphans.is_empty() {
             return;
         }
@@ -104,13 +104,13 @@ impl SessionCleanup {
     }
 
     /// Queues the cleanups of an aborted pass again.
-    pub fn retry(&mut self, aborted: &[Ended]) {
+    pub(crate) fn retry(&mut self, aborted: &[Ended]) {
         self.ended.extend(aborted.iter().filter(|ended| ended.insists));
     }
 
     /// Adds the queued cleanups to the pass.
     #[inline]
-    pub fn propose(&mut self, pass: &mut Pass, env: &Env) {
+    pub(crate) fn propose(&mut self, pass: &mut Pass, env: &Env) {
         if self.ended.is_empty() {
             return;
         }

@@ -32,12 +32,12 @@ pub(crate) struct Outage {
 impl Outage {
     /// Whether commands must pass [`check`].
     #[inline]
-    pub fn is_active(&self, env: &Env) -> bool {
+    pub(crate) fn is_active(&self, env: &Env) -> bool {
         env.leaderless_ms.is_some() | env.may_miss_users() | !self.refused.is_empty()
     }
 
     /// Extends an error to the rest of the client's input, if the error invites a retry.
-    pub fn on_refused(&mut self, client: &mut Client, error: &str) {
+    pub(crate) fn on_refused(&mut self, client: &mut Client, error: &str) {
         if ErrorCode::of(error).invites_retry() {
             self.extend(client, error);
         }
@@ -51,7 +51,7 @@ impl Outage {
     }
 
     /// Refuses the rest of the client's input. A held write then waits only for earlier replies.
-    pub fn refuse(&mut self, client: &mut Client, waits: &mut Waits, env: &Env) {
+    pub(crate) fn refuse(&mut self, client: &mut Client, waits: &mut Waits, env: &Env) {
         self.extend(client, env.leader_error(NO_LEADER));
         if *client.hold() == Hold::Queued(Cause::NoLeader) {
             waits.unpark(client, env);
@@ -62,7 +62,7 @@ impl Outage {
     /// Serves the refused clients again whose input is used up. This must run before the ring sends
     /// their last error, or their next attempt could be taken for more of the same input.
     #[inline]
-    pub fn end_refusals(&mut self, ring: &Ring, clients: &mut Clients) {
+    pub(crate) fn end_refusals(&mut self, ring: &Ring, clients: &mut Clients) {
         self.refused.retain(|&connection| {
             let Some(client) = clients.get_mut(connection) else { return false };
             let has_input = client.input_bytes() > 0 || ring.has_unread(connection);
