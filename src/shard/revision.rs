@@ -1,5 +1,9 @@
 //! The order of changes to users, functions and settings: rules O1 to O5 of the
 //! [specification](super::specification).
+//!
+//! A change is a compare-and-set on the oldest shard, and then goes to the others. They run the
+//! command rather than copy the result, so nodes learn new passwords, and deliberate differences
+//! between shards stay. Only a shard that has missed a change gets a copy.
 
 use rkyv::{Archive, Deserialize, Serialize};
 

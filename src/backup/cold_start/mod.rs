@@ -4,6 +4,10 @@
 //! decides from those of all nodes. Startup and RAFT.CLUSTER INIT carry the plan out, the
 //! [`forecast`] compares it with the running cluster, and [`rotation`] keeps the files it needs.
 //! [`mistakes`] finds the flushes between them.
+//!
+//! An automatic start uses inventories that are fixed for the life of each process, so all nodes
+//! choose the same loader, and a folder that an operator is still filling is not loaded. The
+//! lineage in each manifest decides whether a start waits, and which backups continue which.
 
 pub(crate) mod forecast;
 mod inventory;

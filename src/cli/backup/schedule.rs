@@ -1,5 +1,8 @@
 //! `--every`: takes a backup at each interval, when the last nodes stop, and when a majority is
 //! lost. The other side of a final backup is `node::cluster::lifecycle::final_backup`.
+//!
+//! It polls every node rather than use the log, because final backups and last copies are needed
+//! just when the quorum ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

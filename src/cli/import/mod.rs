@@ -17,6 +17,11 @@
 //! | `source`, `files` | Reading a server, and reading files |
 //! | `cluster`, `writer` | Reaching the cluster, and writing keys to it |
 //! | `store` | Pipelines of requests, and an engine in this process that runs them too |
+//!
+//! Relaying a PSYNC stream through this process would make it a single point of failure for hours.
+//! Only it changes the source's settings in a cut-over, but it logs their old values first, so any
+//! later run can restore them. Each backup file records its slots, so a backup needs no index, and
+//! one that was interrupted still counts for the shards that it reached.
 
 mod access;
 mod age;

@@ -10,6 +10,12 @@
 //!
 //! BLMOVE and XREADGROUP need no handover. Whatever happens to the client, a moved element is in
 //! the destination list, and a stream entry stays pending in its group.
+//!
+//! An undelivered element is reported by its client's node. If that node is unreachable, the leader
+//! does it, but only for entries that the node cannot have known were committed. A node that comes
+//! back applies this decision before it replies, so no element is delivered twice. If a node loads
+//! a snapshot and can no longer tell what happened to a blocked client, it replies that the outcome
+//! is unknown.
 
 use std::collections::BTreeMap;
 

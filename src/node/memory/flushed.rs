@@ -3,6 +3,10 @@
 //! They belong to no pool. The [gauge](super::gauge) counts them as free, so every decision about
 //! memory is made as if they were gone. In return they are freed before anything else: whichever
 //! thread is about to need their memory frees that much at once, and the apply role frees the rest.
+//!
+//! A flush detaches a database's table, which is then an exact snapshot that cost no copy. The
+//! engine hands it over once the flush can no longer be rolled back. A download holds only weak
+//! references, and is aborted if the tables are freed.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};

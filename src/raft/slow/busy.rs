@@ -9,6 +9,9 @@
 //! Flow control counts bytes, which says little about time. So while a busy voter has a backlog of
 //! work, the leader also *rests* in proportion to its own work. That costs a lightly loaded cluster
 //! nothing, and lets every member that is not slow catch up with a saturated one.
+//!
+//! The leader waits for a busy member because a snapshot would lose the replies to its clients'
+//! writes.
 
 use std::collections::VecDeque;
 

@@ -7,6 +7,10 @@
 //!
 //! A lookup reads a word of the segment's [`index`], then a 16-byte slot of the [`segment`], and
 //! then the key and the value, which are next to each other in the [`slabs`].
+//!
+//! An allocation per key would waste up to a fifth of the memory in rounding, and would fragment.
+//! Slabs compact themselves. Collections and long strings are ordinary allocations, which the apply
+//! role relocates when their pages become sparse.
 
 mod deadlines;
 mod detached;

@@ -2,6 +2,9 @@
 //!
 //! Whatever measures a duration moves along with the clock. Unix times stay: absolute deadlines,
 //! records of when something happened, and the times inside values, such as those of streams.
+//!
+//! The engine sees the log clock plus the steps, so all its times are Unix times, and no request or
+//! backup converts any. One spare bit of each deadline marks it as absolute.
 
 use super::Engine;
 use crate::base::random::Random;

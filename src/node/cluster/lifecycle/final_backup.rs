@@ -6,6 +6,9 @@
 //! stop and whether or not they still have a quorum.
 //!
 //! The schedules retry until the timeout. If none succeeds, the node exits with an error.
+//!
+//! This follows the wait for a replacement instead of sharing its time, so that a rolling restart
+//! never refuses writes.
 
 use std::thread;
 use std::time::{Duration, Instant};

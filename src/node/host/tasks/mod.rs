@@ -7,6 +7,9 @@
 //!
 //! A task must not block, so it takes only locks that are held briefly, and leaves DNS lookups to
 //! [`unblock`]. Nothing preempts it either, but socket I/O gives the other tasks a turn.
+//!
+//! An unsharded node uses tokio because a thread that waits in glommio counts as iowait. glommio's
+//! task queues put gossip and HTTP requests ahead of slot copies.
 
 mod backend;
 pub(crate) mod client;

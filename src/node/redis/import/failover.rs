@@ -8,6 +8,9 @@
 //! A primary that restarts does not know that it has been replaced, and may have lost its data. Its
 //! new history is therefore copied only if this node knows the former replicas, and nothing points
 //! to a successor. Finding that out takes INFO.
+//!
+//! Sentinels are kept from steering the cluster because they might promote it. Listening to their
+//! announcements on the replicas needs neither their addresses nor their password.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,8 @@
 //! Decides which reads may run under this node's read lease. The others get a read index.
+//!
+//! A read that conflicts with an uncommitted entry does not wait for it: a read index takes no
+//! longer, and has a timeout if the entry never commits. The reads of otherwise idle clients form a
+//! pass of their own, so that they do not queue behind other clients' writes.
 
 use std::collections::VecDeque;
 use std::ops::Range;

@@ -4,6 +4,9 @@
 //! The bound on the data is replicated, so it cannot depend on any of these. They are normally
 //! reclaimed in the background, which a large request or a pipeline of large values would outrun.
 //! During the pause, the other roles of the core keep running.
+//!
+//! Data can move only between commands, so a command that may allocate a lot announces an estimate
+//! first, and a script announces its Lua memory as it grows.
 
 use std::cell::{Cell, RefCell};
 use std::sync::atomic::Ordering::Relaxed;

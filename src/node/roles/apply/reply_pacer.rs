@@ -5,6 +5,9 @@
 //! parts, and each part with such replies asks the [rule](crate::node::memory::rule) first. So do
 //! the entries after those that have unblocked clients. During a pause, the other roles of the core
 //! keep running.
+//!
+//! Without the pause, a burst of large pops would cost fast clients their connections and their
+//! jobs.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread;

@@ -7,6 +7,11 @@
 //!
 //! Slots that move during a final backup could end up in neither shard's file. A node that waits
 //! for one therefore ends all jobs that can still be ended, whether or not it leads.
+//!
+//! The source's leader sends the keys from the snapshot iterator, and their changes as the effects
+//! that Redis replicas get. It then has all net roles hold new commands, waits for their writes in
+//! flight, and freezes the slots. The target seals its copy, and the source logs a claim for the
+//! target with a higher epoch.
 
 mod job;
 mod scripts;

@@ -3,6 +3,11 @@
 //!
 //! A message is an rkyv archive in a RAFT.SEND command ([`crate::engine::state::inbox`]). Changing
 //! its layout needs a level. Every net role of the addressed nodes receives it.
+//!
+//! Going through the log needs no protocol of its own, and works over any path on which the cluster
+//! does. These messages change no state. Subscriber counts are replicated state instead, because a
+//! script can store what PUBLISH returns. So is CLIENT PAUSE, because it must hold on a node that
+//! joins meanwhile.
 
 use std::sync::Mutex;
 

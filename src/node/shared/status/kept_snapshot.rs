@@ -6,6 +6,10 @@
 //!
 //! Without a configured interval, snapshots are *automatic*. Nobody has planned memory for those,
 //! so they give way early and without a warning, and neither hold back the log nor serve joins.
+//!
+//! With an interval, a joining member gets the snapshot and the log after it, unless it has data or
+//! its first attempt has failed. The backup command converts the snapshot to RDB itself, so that
+//! the node needs no third copy.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -14,6 +14,9 @@
 //! with an error, and buffers at most the hash templates and a few parts or elements.
 //!
 //! A new encoding always gets a new type or opcode, so a newer version alone is not an error.
+//!
+//! The key holds a valid value after each part, so snapshots and leader changes need no state for a
+//! load in progress. A single element, such as a stream entry or a JSON string, is not split.
 
 mod document;
 mod filter;

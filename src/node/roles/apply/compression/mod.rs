@@ -4,6 +4,20 @@
 //! `job`, and a net role proposes the result. One job and one proposal are in flight at a time. If
 //! writes outpace that, the cache evicts as usual. Only bulk loads wait, since they must not lose
 //! keys: the leader logs when it is behind, so that they can learn it from any node.
+//!
+//! The sweep finds strings by their versions, so writes pay nothing. zstd's output differs between
+//! versions, so the entry carries the frames, and only decoding has to be deterministic. Each node
+//! decodes a frame and compares it with the key's present value. That rejects stale and damaged
+//! frames alike, and means that no read can fail.
+//!
+//! A compressed string keeps the length, logical size, work costs and version of the plain value;
+//! only its footprint shrinks. Snapshots and digests have the stored bytes, and everything else
+//! that leaves a node is plain. A table owns two dictionaries at most, so SWAPDB, flushes and their
+//! rollback need no special case. The older dictionary's values are rewritten only when its place
+//! is needed, by which time most have been evicted.
+//!
+//! A bulk load waits at most a second per batch, because other writers could keep the leader behind
+//! forever.
 
 mod job;
 mod sweep;

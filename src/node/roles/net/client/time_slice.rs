@@ -7,6 +7,10 @@
 //!
 //! Beyond its slice, a write waits for the next round. A read becomes
 //! [deferrable](super::pipeline), and the apply role stops it by the clock.
+//!
+//! Nodes cannot cut an entry short because they agree neither on time nor on the instruction count
+//! of a short script. If one runs long anyway, the engine's hooks run the core's other roles, which
+//! refuse new commands and take SCRIPT KILL.
 
 use rapidhash::v3::rapidhash_v3;
 

@@ -5,6 +5,10 @@
 //! queue, so `maxclients` bounds them all.
 //!
 //! [`Cause::rule`] says when a queue is rechecked, and `gate::wake` whether its cause has ended.
+//!
+//! A command that cannot start stays unparsed in its client's input, so it ends with its
+//! connection. The node buffers requests rather than replies, because a few bytes of requests can
+//! produce gigabytes of replies. A resumed command passes all checks again.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;

@@ -16,6 +16,10 @@
 //! 4. `delivery` writes the replies in order. A write is sent again only if it is known not to
 //!    have run. `blocking` keeps the meaning of a command that has already waited.
 //! 5. If a host fails, `takeover` moves its sessions to another node. `hosting` is that one's part.
+//!
+//! A login carries its credential rather than a revision of the users, because a change to one
+//! shard has no revision, and clients with a valid password should outlast their own shard's
+//! outage.
 
 mod blocking;
 mod changes;

@@ -1,8 +1,11 @@
 //! Message backpressure: holds the commands that may publish while other shards lag behind this
-//! one's [backlog](crate::node::shared::shards::shard_backlog), which would otherwise drop messages.
+//! one's [backlog](crate::node::shared::shards::shard_backlog), which would otherwise drop
+//! messages.
 //!
 //! Publishers wait while half of the backlog is unconfirmed. Their requests in flight, on all nodes
 //! of the shard together, may take another quarter.
+//!
+//! Pacing the whole log instead would deadlock two shards that publish to each other.
 
 use std::sync::atomic::Ordering::Relaxed;
 

@@ -3,6 +3,9 @@
 //!
 //! Meanwhile the net role leaves its mailbox alone, and keeps sending. That delays the replies to
 //! local producers, and then the apply role and the log, which slows down all others.
+//!
+//! A delivery also stops after a few megabytes per pass, because only the ring's next pass sends
+//! output or releases a closed connection's buffers.
 
 use std::sync::atomic::Ordering::Relaxed;
 

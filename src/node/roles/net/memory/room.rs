@@ -9,6 +9,9 @@
 //!
 //! The reservation is proposed again until it is applied, which covers leader changes and
 //! snapshots. If eviction cannot make room, a request runs with its usual budget.
+//!
+//! It goes through the log because every node needs the room, and the request's budget depends on
+//! it. It lowers only the size to which the leader evicts, so it cannot make another write fail.
 
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;

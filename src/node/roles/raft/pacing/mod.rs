@@ -5,6 +5,14 @@
 //! to slow down for a backup, and the leader's tells all nodes when to start their `large_writes`.
 //!
 //! Nobody waits for a receiver that is stuck. Its transfer is aborted once its room is used up.
+//!
+//! Each byte delivered earns the room that is left, divided by the bytes that are left. While
+//! changes are being sent, it earns at most half a byte, so the receiver catches up. Debt is
+//! carried forward, so the size of a batch does not matter. A small write can copy a whole chunk,
+//! so writes cost what they have caused so far.
+//!
+//! The leader holds the batches that exceed the credit. Since a net role answers in order, that
+//! also delays its other clients, which is why large values wait before they are pre-replicated.
 
 mod join;
 mod large_writes;
