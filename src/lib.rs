@@ -34,6 +34,7 @@
 //! from the documentation, and can change in any release.
 
 #![deny(clippy::print_stderr, clippy::print_stdout)]
+#![warn(unreachable_pub)]
 // A long table of cases is no harder to read than a short one.
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 

@@ -594,8 +594,8 @@ pub(crate) const SCRIPT_COMPILE_WORK_MAX: u64 = 500_000_000;
 pub(crate) const REQUEST_STEPS_MAX: u64 = 200_000_000;
 
 /// Maximum comparisons per byte of a channel name that a PSUBSCRIBE or PUBSUB pattern may need
-/// ([`crate::base::glob::passes`]). Subscriptions are node-local, so the replicated work limit does not
-/// cover them.
+/// ([`crate::base::glob::passes`]). Subscriptions are node-local, so the replicated work limit does
+/// not cover them.
 pub(crate) const CHANNEL_PATTERN_PASSES_MAX: usize = 1024;
 
 /// Maximum memory that a script may use, including garbage created since the last check.

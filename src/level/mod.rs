@@ -67,8 +67,8 @@
 //! needs the feature comes after that entry in every log.
 //!
 //! The raise also waits until every member has the cluster key ([`Obstacle::Behind`]), and for
-//! [`LEVEL_WAIT_MS`](crate::base::limits::LEVEL_WAIT_MS) after a node has left, because it may return
-//! with its old binary. `raft.upgrade hold` keeps a rollback possible for longer.
+//! [`LEVEL_WAIT_MS`](crate::base::limits::LEVEL_WAIT_MS) after a node has left, because it may
+//! return with its old binary. `raft.upgrade hold` keeps a rollback possible for longer.
 //!
 //! PURE.
 

@@ -7,7 +7,7 @@ use super::view::is_valid_name;
 use crate::base::limits::SHARD_EPOCH_MAX;
 
 /// Orders the claims on a slot. Only the slot's owner raises it.
-pub type Epoch = u64;
+pub(crate) type Epoch = u64;
 
 /// Says that `owner` owns `slots` as of `epoch`.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq, Hash)]

@@ -57,7 +57,7 @@ pub(crate) struct Undo {
 impl<'a> Mistakes<'a> {
     pub(crate) fn among(files: impl IntoIterator<Item = &'a File>) -> Self {
         let mut files = Vec::from_iter(files.into_iter().filter(|it| it.is_intact()));
-        files.sort_by(|a, b| b.recency().cmp(&a.recency()));
+        files.sort_by_key(|it| Reverse(it.recency()));
         let now_ms = files.first().map_or(0, |it| it.time_ms);
         let mut found = Self { all: Vec::new(), files, now_ms };
         found.all = [found.recorded(), found.counted()].concat();

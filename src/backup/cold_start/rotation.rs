@@ -100,6 +100,6 @@ fn comparable(inventory: &Inventory) -> [Vec<&File>; 2] {
 
 fn newest_first(inventory: &Inventory) -> Vec<&File> {
     let mut all: Vec<_> = inventory.files.iter().collect();
-    all.sort_by(|a, b| b.recency().cmp(&a.recency()));
+    all.sort_by_key(|it| std::cmp::Reverse(it.recency()));
     all
 }

@@ -51,7 +51,7 @@ impl KeptFlush {
     /// Newest first. Among the copies of one flush, the most complete comes first.
     pub(crate) fn sort(all: &mut [Self]) {
         let rank = |it: &Self| (it.index, it.has_data, it.key_count());
-        all.sort_by(|a, b| rank(b).cmp(&rank(a)));
+        all.sort_by_key(|it| std::cmp::Reverse(rank(it)));
     }
 
     pub(crate) fn key_count(&self) -> u64 {

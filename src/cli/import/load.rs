@@ -362,8 +362,8 @@ fn recorded_time(backup_ms: u64, shard: &Info) -> u64 {
     if restored >= created { restored.saturating_add(999) } else { backup_ms.min(created - 1) }
 }
 
-pub(crate) const AOF: &str = "it is the start of an append-only file, whose later commands cannot be \
-     read; load that into Redis, and SAVE";
+pub(crate) const AOF: &str = "it is the start of an append-only file, whose later commands \
+    cannot be read; load that into Redis, and SAVE";
 
 /// Redis does not record a file's slots. Returns the ranges that are too long to be empty if the
 /// keys came from a whole cluster.

@@ -3,6 +3,8 @@
 //!
 //! All of it is downloaded before the first write, for which a full store frees those tables.
 
+use std::cmp::Reverse;
+
 use super::options::RestoreTask;
 use crate::cli::backup::flushed::{KeptFlush, survey};
 use crate::cli::backup::{self, snapshot::FLUSHED};
@@ -73,7 +75,7 @@ pub(crate) fn download(target: &mut Cluster<'_>, task: &mut RestoreTask) -> Resu
             Some(chosen.iter().flatten().flat_map(|it| it.keys.keys()).copied().collect());
     }
     // A slot that has moved can be in two snapshots.
-    snapshots.sort_by(|a, b| b.0.cmp(&a.0));
+    snapshots.sort_by_key(|it| Reverse(it.0));
     let mut taken = files.iter().fold(SlotSet::default(), |all, it| all.union(&it.slots));
     for (_, mut file) in snapshots {
         file.slots = file.slots.without(&taken);
@@ -148,7 +150,7 @@ fn list_others(target: &Cluster<'_>, kept: &[Vec<KeptFlush>], chosen: &[Option<&
     if !others.is_empty() {
         target.console.say("Other flushes can be undone with:");
     }
-    others.sort_by(|a, b| b.1.time_ms.cmp(&a.1.time_ms));
+    others.sort_by_key(|it| Reverse(it.1.time_ms));
     for (shard, flush) in others.into_iter().take(OTHERS_SHOWN_MAX) {
         let (at, keys) = (time(stamp(flush.time_ms)), count(flush.key_count(), "key"));
         let place = target.label(shard);

@@ -73,7 +73,8 @@ pub(crate) fn check_level(info: &Info, address: &str) -> Result {
         _ if highest < needed => {
             Error::Failed(format!("{problem}: {address} runs an older version; {advice}"))
         }
-        // A cluster that the previous version has just started or upgraded raises its level in a moment.
+        // A cluster that the previous version has just started or upgraded raises its level in a
+        // moment.
         Some(why) => Error::Pending(format!("{problem}: {why}")),
         None => Error::Pending(format!("{problem}; see 'mayfly status'")),
     })

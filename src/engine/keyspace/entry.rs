@@ -127,7 +127,7 @@ impl<'a> EntryRef<'a> {
     }
 
     /// A copy of the entry.
-    pub(crate) fn to_entry(&self) -> Entry {
+    pub(crate) fn to_entry(self) -> Entry {
         self.with_value(self.value.to_value())
     }
 

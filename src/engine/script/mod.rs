@@ -122,7 +122,8 @@ pub(crate) struct Runtime {
     pub(crate) limits: Limits,
 }
 
-/// Script limits, which are the same on all nodes; see [`crate::base::limits`]. Tests use smaller ones.
+/// Script limits, which are the same on all nodes; see [`crate::base::limits`]. Tests use smaller
+/// ones.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     /// The instruction limit, unless `script-max-instructions` is lower.

@@ -1,11 +1,10 @@
 //! Keepalive links, over which a separate thread reports that this member is busy.
 //!
 //! All links belong to one core, which sends nothing while it runs a long command. So members keep
-//! an extra link. Its socket is shared through [`KeepaliveSockets`] with the keepalive thread, which
-//! writes to it directly.
-//! The core writes only while the socket is not shared, so their frames never interleave.
-//! The link closes together with the Raft link, and its messages ([`Body::Busy`]) count as activity
-//! on the Raft link.
+//! an extra link. Its socket is shared through [`KeepaliveSockets`] with the keepalive thread,
+//! which writes to it directly. The core writes only while the socket is not shared, so their
+//! frames never interleave. The link closes together with the Raft link, and its messages
+//! ([`Body::Busy`]) count as activity on the Raft link.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

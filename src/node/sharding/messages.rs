@@ -2,8 +2,8 @@
 //!
 //! They are numbered by the index of their entry, and the receiver ignores repeats. So they arrive
 //! once and in order across a failover on either side. A new leader says where it starts, and so
-//! does one whose [backlog](crate::node::shared::shards::shard_backlog) has dropped messages. If the
-//! receiver has not come that far, it disconnects its subscribers.
+//! does one whose [backlog](crate::node::shared::shards::shard_backlog) has dropped messages. If
+//! the receiver has not come that far, it disconnects its subscribers.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Asks the other nodes for their [profiles](crate::node::shared::clients::profiles). This runs on every
-//! node that has two client ports or a zone, also in an unsharded cluster.
+//! Asks the other nodes for their [profiles](crate::node::shared::clients::profiles). This runs on
+//! every node that has two client ports or a zone, also in an unsharded cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

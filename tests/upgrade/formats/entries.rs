@@ -5,7 +5,7 @@
 //!
 //! | Step | Meaning |
 //! |---|---|
-//! | `@2 COMMAND` | An entry. `@2` is its client, and `\|` separates the commands of a transaction |
+//! | `@2 COMMAND` | An entry. `@2` is its client, and `\|` separates commands of a transaction |
 //! | `! COMMAND` | An entry that must be refused |
 //! | `.repeat N COMMAND` | N entries, in which `{}` counts from 1. With `!`, some must be refused |
 //! | `.most N COMMAND` | No entry. The outcome is the highest `{}` below N that is not refused |

@@ -31,7 +31,7 @@ const PENDING_MAX: usize = 64 << 10;
 
 /// One access to a key, in wire format: the key's hash (8 bytes), its new usage bits (3 bytes),
 /// both little-endian, and its database.
-pub type UsageReport = [u8; 12];
+pub(crate) type UsageReport = [u8; 12];
 
 #[derive(Default)]
 pub(super) struct Sharing {

@@ -42,7 +42,6 @@ mod user;
 
 use std::sync::Arc;
 
-use crate::engine::command::CommandId;
 use crate::engine::keyspace::DATABASES_DEFAULT;
 use crate::level::Level;
 
@@ -464,7 +463,7 @@ impl Acl {
     pub(crate) fn check<'a>(
         &self,
         user: &[u8],
-        id: CommandId,
+        id: crate::engine::command::CommandId,
         argv: &[&'a [u8]],
     ) -> Option<Result<(), Denial<'a>>> {
         self.get(user).map(|user| user.check(id, argv))

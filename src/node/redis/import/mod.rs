@@ -10,8 +10,9 @@
 //! 2. It asks the source to resume from the stored position (PSYNC). If the source cannot, its
 //!    snapshot (`load`) replaces all keys and functions.
 //! 3. The commands that follow are parsed (`stream`) and proposed in units (`propose`). A unit is a
-//!    transaction that also advances the position. While [`crate::base::limits::IMPORT_WINDOW_BYTES`] are
-//!    in flight, nothing more is read from the source.
+//!    transaction that also advances the position. While
+//!    [`crate::base::limits::IMPORT_WINDOW_BYTES`] are in flight, nothing more is read from the
+//!    source.
 //! 4. Only applied, and therefore committed, offsets are acknowledged. WAIT on the source thus
 //!    waits for a majority of this cluster.
 //!

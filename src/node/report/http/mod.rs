@@ -1,8 +1,8 @@
 //! The HTTP port: probes, metrics, INFO as JSON and the live page. All requests are read-only.
 //!
 //! hyper runs in background tasks, separate from the cores. It gets this node's reports through
-//! [`crate::node::shared::stats::sampling`]. While a page is open, it also queries the other nodes on their
-//! client ports. This file owns the sockets and their limits.
+//! [`crate::node::shared::stats::sampling`]. While a page is open, it also queries the other nodes
+//! on their client ports. This file owns the sockets and their limits.
 
 mod access;
 mod activity;

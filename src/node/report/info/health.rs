@@ -114,7 +114,7 @@ fn history(EngineReport { history, .. }: &EngineReport, view: &NodeView<'_>) -> 
 fn flushes(EngineReport { history, flushes, .. }: &EngineReport, view: &NodeView<'_>) -> Fields {
     let now_ms = history.backup_time(view.unix_ms);
     let mut recent = Vec::from_iter(flushes.all().iter().filter(|it| it.is_recent(now_ms)));
-    recent.sort_by(|a, b| (b.is_open(now_ms), b.index).cmp(&(a.is_open(now_ms), a.index)));
+    recent.sort_by_key(|it| std::cmp::Reverse((it.is_open(now_ms), it.index)));
     let field = |(number, flush): (usize, &Flush)| {
         let record = fields![
             ("db", flush.database),

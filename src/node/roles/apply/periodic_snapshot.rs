@@ -1,5 +1,6 @@
-//! Builds the [kept snapshot](crate::node::shared::status::kept_snapshot) at each interval, in small
-//! pieces between entries. Any other job that needs the snapshot iterator makes it start over.
+//! Builds the [kept snapshot](crate::node::shared::status::kept_snapshot) at each interval, in
+//! small pieces between entries. Any other job that needs the snapshot iterator makes it start
+//! over.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;

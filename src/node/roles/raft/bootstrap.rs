@@ -1,6 +1,6 @@
-//! Carries out the decisions of the [`Bootstrap`](crate::node::cluster::bootstrap::Bootstrap) state machine,
-//! and routes connections on the cluster port: to bootstrap at first, and to the links once the
-//! node is a member.
+//! Carries out the decisions of the [`Bootstrap`](crate::node::cluster::bootstrap::Bootstrap) state
+//! machine, and routes connections on the cluster port: to bootstrap at first, and to the links
+//! once the node is a member.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

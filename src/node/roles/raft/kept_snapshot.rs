@@ -1,6 +1,7 @@
-//! The raft role's part in the [kept snapshot](crate::node::shared::status::kept_snapshot): it compacts
-//! the log up to it, frees it when memory is needed, and sends it to joining members. For those it
-//! takes the apply role's place in a round of [`crate::node::cluster::snapshots::outgoing`].
+//! The raft role's part in the [kept snapshot](crate::node::shared::status::kept_snapshot): it
+//! compacts the log up to it, frees it when memory is needed, and sends it to joining members. For
+//! those it takes the apply role's place in a round of
+//! [`crate::node::cluster::snapshots::outgoing`].
 
 use std::sync::atomic::Ordering::Relaxed;
 

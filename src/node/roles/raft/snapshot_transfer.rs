@@ -1,5 +1,5 @@
-//! Connects a member's snapshot transfers ([`crate::node::cluster::snapshots`]) to consensus, the links and
-//! the apply role, which builds and reads the snapshots.
+//! Connects a member's snapshot transfers ([`crate::node::cluster::snapshots`]) to consensus, the
+//! links and the apply role, which builds and reads the snapshots.
 
 use std::cell::RefCell;
 use std::sync::Arc;

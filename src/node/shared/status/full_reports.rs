@@ -4,7 +4,8 @@ use std::sync::{Mutex, PoisonError};
 
 use crate::node::shared::mail::ClientHandle;
 
-/// It has at most one entry for each [`ReportRequest`](crate::node::shared::mail::ReportRequest) in flight.
+/// It has at most one entry for each [`ReportRequest`](crate::node::shared::mail::ReportRequest) in
+/// flight.
 #[derive(Default)]
 pub(crate) struct FullReports(Mutex<Vec<ClientHandle>>);
 

@@ -1,4 +1,5 @@
-//! The state that the roles share with the thread that [imports](crate::node::redis::import) from Redis.
+//! The state that the roles share with the thread that [imports](crate::node::redis::import) from
+//! Redis.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};

@@ -1,7 +1,7 @@
 //! Delays the reply to a change of the users until every net role of every member enforces it.
 //!
-//! After the change, an empty [survey](crate::node::shared::mail::survey) goes through the log. A net
-//! role gets it after the new users, so any response confirms the change.
+//! After the change, an empty [survey](crate::node::shared::mail::survey) goes through the log. A
+//! net role gets it after the new users, so any response confirms the change.
 //!
 //! A member that stays silent for an election timeout is skipped, and so is one that serves no
 //! data. By then it knows that its users may be outdated, and [checks its clients

@@ -1,5 +1,6 @@
-//! Sends MOVING notifications while the node is stopping. [`crate::node::shared::session::maintenance`]
-//! describes the protocol, and decides which clients get one.
+//! Sends MOVING notifications while the node is stopping.
+//! [`crate::node::shared::session::maintenance`] describes the protocol, and decides which clients
+//! get one.
 
 use std::time::Instant;
 

@@ -1,5 +1,5 @@
-//! Clients that are [Redis replicas](crate::node::redis::export) of this node. The apply role decides what
-//! to send them; this module writes it and reports their progress back.
+//! Clients that are [Redis replicas](crate::node::redis::export) of this node. The apply role
+//! decides what to send them; this module writes it and reports their progress back.
 
 use crate::base::shared_bytes::SHARED_LEN_MIN;
 use crate::engine::export::rdb::backup::Mark;

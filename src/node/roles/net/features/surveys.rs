@@ -1,5 +1,5 @@
-//! Runs [surveys](crate::node::shared::mail::survey). The net role of the client that asks sends the
-//! survey to all net roles of its node, and through the log to those of other nodes.
+//! Runs [surveys](crate::node::shared::mail::survey). The net role of the client that asks sends
+//! the survey to all net roles of its node, and through the log to those of other nodes.
 //!
 //! The responses of other nodes go through the log too, and can be large. Each net role therefore
 //! has one cluster-wide survey in flight at most.

@@ -6,8 +6,9 @@
 //! closes the link after the last. So a clean stop leaves no request with an unknown outcome.
 //!
 //! A host whose roles share a core sends nothing during a long command. So each link comes with a
-//! second connection, on which the host's [keepalive thread](crate::node::shared::contact::keepalive)
-//! pings meanwhile. It cannot use the link itself, where a frame may be half sent.
+//! second connection, on which the host's [keepalive
+//! thread](crate::node::shared::contact::keepalive) pings meanwhile. It cannot use the link itself,
+//! where a frame may be half sent.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

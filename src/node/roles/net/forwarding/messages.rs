@@ -15,8 +15,8 @@ use crate::shard::Refusal;
 use super::links::cluster_id;
 use super::remote::{can_serve, parse};
 
-/// Runs [`MESSAGES`](crate::node::roles::net::upstream::protocol::MESSAGES). Precondition: the client
-/// has the permission and the proof of a node.
+/// Runs [`MESSAGES`](crate::node::roles::net::upstream::protocol::MESSAGES). Precondition: the
+/// client has the permission and the proof of a node.
 pub(crate) fn serve(arguments: &[&[u8]], env: &Env) -> Result<Vec<u8>, CommandError> {
     let (id, after) = match *arguments {
         [id] => (id, None),
