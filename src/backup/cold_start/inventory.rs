@@ -180,11 +180,9 @@ impl File {
     /// Whether this file may be of a later cluster than one that has a later date. A cluster that
     /// does not load its predecessor's backups knows nothing of their dates, which may be wrong.
     pub(super) fn may_follow(&self, newer: &Self) -> bool {
-        let began_ms = |it: &Self| it.created_ms.max(it.lineage.parent_ms);
         let saved_ms = |it: &Self| it.time_ms.saturating_sub(it.ahead_ms);
         self.recency() < newer.recency()
-            && (saved_ms(self) > saved_ms(newer)
-                || newer.created_ms > 0 && began_ms(self) > began_ms(newer))
+            && saved_ms(self) > saved_ms(newer)
             && self.is_intact()
             && newer.is_intact()
             && self.slots.overlaps(&newer.slots)

@@ -418,10 +418,9 @@ impl Obstacle<'_> {
             Self::UnknownChoice => "Name backups in the node's folder".to_owned(),
             Self::Unreadable { .. } => "Make it readable for the node's user".to_owned(),
             Self::Incomplete(load) => format!("Copy the missing files to {}", load.site),
-            Self::Misdated { .. } => {
-                "Move the backups of the earlier cluster out of all folders".to_owned()
+            Self::Misdated { .. } | Self::Emptier { .. } => {
+                "Move the backups that you do not want away".to_owned()
             }
-            Self::Emptier { .. } => "Move the backups that you do not want away".to_owned(),
         }
     }
 }
@@ -466,9 +465,11 @@ impl fmt::Display for Obstacle<'_> {
             }
             Self::Misdated { newest, rival } => write!(
                 f,
-                "the clocks seem to have gone back, so the backup with the latest date ({newest}) \
-                 may be older than {}, which is of another cluster",
-                rival.name
+                "the clocks seem to have gone back, so the backup with the latest date ({newest}, \
+                 {} keys) may be older than {} ({} keys), which is of another cluster",
+                newest.keys(),
+                rival.name,
+                rival.keys
             ),
             Self::Emptier { newest, fuller } if !newest.unrestored().is_empty() => {
                 let slots = newest.unrestored();

@@ -251,7 +251,8 @@ fn level_of(info: &Info) -> Result<Level> {
     let (level, lowest) = (read("raft_level"), Level::LOWEST);
     let why = format!(
         "the cluster is at level {level}, and this command needs level {lowest}; upgrade it to \
-         0.{lowest}, or use the mayfly binary of its nodes"
+         {} first",
+        Level::LOWEST_RELEASE
     );
     match level >= lowest {
         true => Ok(level),
@@ -295,6 +296,8 @@ fn a_cluster_below_the_lowest_level_is_refused() {
     let rising = level(&format!("raft_level:1\r\nraft_level_max:{lowest}"));
     assert!(matches!(rising, Err(Error::Pending(_))));
     for old in ["raft_level:7\r\nraft_level_max:7", ""] {
-        assert!(matches!(level(old), Err(Error::Failed(why)) if why.contains("upgrade it to 0.")));
+        assert!(
+            matches!(level(old), Err(Error::Failed(why)) if why.contains("upgrade it to Mayfly 0."))
+        );
     }
 }

@@ -287,7 +287,7 @@ fn backups_from_the_future_do_not_outrank_those_of_a_later_cluster() {
     let run = |line: &str| run_tool(&binary(), &format!("{line} -p {}", nodes[0].port));
     let (success, output) = run(&format!("restore {} --yes", folder.0));
     assert!(!success && output.contains("gone back"), "{output}");
-    assert!(run("status").1.contains("Move the backups of the earlier cluster"));
+    assert!(run("status").1.contains("Move the backups that you do not want away"));
 
     files[0].iter().for_each(|it| std::fs::remove_file(it).unwrap());
     wait::until_true("the cold start", LONG, || run("cold-start").0);

@@ -137,12 +137,14 @@ fn older_emptier_or_partial_data_is_never_loaded_silently() {
         ("old 1:900 2:3:restored", "2 on 0"),
         ("1:900 | 2:3:new", "Emptier"),
         ("1:900 2:800:new", "2 on 0"),
-        ("50:9:began=1 9:9:began=5", "Misdated"),
-        ("50:9:began=1 | 9:9:began=5", "Misdated"),
+        // A second cluster has briefly used the folder.
+        ("50:9:began=1 9:9:began=5", "50 on 0"),
+        ("50:9:began=1:saved=3 9:9:began=5", "Misdated"),
+        ("50:9:began=1:saved=3 | 9:9:began=5", "Misdated"),
         ("50:9:began=40:saved=3 9:9:began=5:saved=9", "Misdated"),
         ("200000:9:began=190000:saved=200000 | 9:9:began=5:saved=9", "Misdated"),
-        ("1:9 50:9 9:9:from=1", "Misdated"),
-        ("50:9:began=1 9:9:began=5 60:9:began=5", "60 on 0"),
+        ("1:9 50:9:saved=3 9:9:from=1", "Misdated"),
+        ("50:9:began=1:saved=3 9:9:began=5 60:9:began=5", "60 on 0"),
         ("9:9:began=5:saved=99 50:9:began=40:saved=98", "50 on 0"),
         ("1:9:saved=1 50:9:saved=2 200000:9:from=50:saved=3", "200000 on 0"),
         ("200000:9:began=1:saved=1 300000:9:began=250000:saved=1", "300000 on 0"),
@@ -227,12 +229,13 @@ fn rotation_keeps_the_last_backup_before_a_loss() {
 #[test]
 fn backups_with_wrong_dates_do_not_displace_those_of_a_later_cluster() {
     for (files, expected) in [
-        ("50:9 51:9 5:9:began=4 6:9:began=4 7:9:began=4", "50 51 6 7"),
+        ("50:9:saved=2 51:9:saved=3 5:9:began=4 6:9:began=4 7:9:began=4", "50 51 6 7"),
         (
-            "50:9 51:0:flush=9 5:9:began=4 6:0:began=4:flush=9 7:0:began=4 8:0:began=4",
+            "50:9:saved=2 51:0:flush=9:saved=3 5:9:began=4 6:0:began=4:flush=9 7:0:began=4 \
+             8:0:began=4",
             "50 51 5 7 8",
         ),
-        ("50:9 51:9 5:9:began=4 6:9:began=4 60:9:began=4 61:9:began=4", "51 60 61"),
+        ("50:9:saved=2 51:9:saved=3 5:9:began=4 6:9:began=4 60:9:began=4 61:9:began=4", "51 60 61"),
     ] {
         assert_eq!(rotated(files, 2, None), expected, "{files}");
     }

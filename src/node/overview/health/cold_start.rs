@@ -216,6 +216,9 @@ pub(super) fn waiting(overview: &Overview) -> Option<Warning> {
             let advice = format!("Load the older one with this command, or name {newest} instead");
             (obstacle.to_string(), advice)
         }
+        Plan::Wait(obstacle @ Obstacle::Misdated { .. }) => {
+            (obstacle.to_string(), format!("{}, and run this command", obstacle.remedy()))
+        }
         Plan::Wait(obstacle) => {
             let rest = match obstacle {
                 Obstacle::Unreadable { fallback: Some(load), .. } | Obstacle::Incomplete(load) => {

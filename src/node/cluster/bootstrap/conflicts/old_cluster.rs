@@ -27,8 +27,8 @@ type Infos = BTreeMap<String, Info>;
 #[error(
     "the cluster is at level {level} (at {address}), but this version needs level {lowest}. \
      First upgrade all nodes of all shards to {release} by a rolling restart, and wait until \
-     'raft_level' in INFO raft is {lowest}. Or take a backup, and start a new cluster from it \
-     with --load",
+     'raft_level' in INFO raft is {lowest}. Or, with version 0.5 or later, take a backup, and \
+     start a new cluster from it with --load",
     lowest = Level::LOWEST,
     release = Level::LOWEST_RELEASE
 )]
