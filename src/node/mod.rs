@@ -28,9 +28,9 @@ use self::cluster::lifecycle::{load_watch, shutdown, systemd, tls_reload};
 use self::host::placement::Layout;
 use self::roles::cores::{Cores, Plan};
 use self::roles::net::Mailboxes;
-use self::shared::Ending;
 use self::shared::clients::sentinels;
 use self::shared::contact::keepalive;
+use self::shared::lifecycle::Ending;
 use self::shared::settings::Live;
 use crate::config::NodeConfig;
 use crate::engine::base::pools::Pool;
@@ -53,8 +53,8 @@ pub(crate) fn serve(prepared: Prepared, signals: &Signals) -> Result<Stop, NodeE
         cores => cores?,
     };
     let Plan { shared, settings, clock, .. } = plan;
-    if shared.bus.options.is_some() {
-        host::tasks::use_task_queues(shared.interface);
+    if shared.shards.bus.options.is_some() {
+        host::tasks::use_task_queues(shared.identity.interface);
     }
     memory::limit_watch::begin(Arc::clone(&shared.ledger)).map_err(NodeError::Thread)?;
     memory::free_on_demand(&shared.flushed);
@@ -90,13 +90,15 @@ pub(crate) fn serve(prepared: Prepared, signals: &Signals) -> Result<Stop, NodeE
     let Mailboxes { raft, nets, .. } = channels.mailboxes(None);
     let stop = shutdown::stop(&shared, Live::new(settings), raft, &nets, signals);
     // A stop request after the first one came from outside, and cancels a restart.
-    match shared.take_ending(signals.stop_requested()) {
-        None if shared.exit.left_behind.load(Ordering::Relaxed) => Err(NodeError::LeftBehind),
+    match shared.lifecycle.take_ending(signals.stop_requested()) {
+        None if shared.lifecycle.exit.left_behind.load(Ordering::Relaxed) => {
+            Err(NodeError::LeftBehind)
+        }
         None => Ok(stop),
         Some(Ending::NotAdmitted(reason)) => Err(NodeError::NotAdmitted(reason)),
         Some(Ending::NotLoaded(reason)) => Err(NodeError::NotLoaded(reason)),
         Some(Ending::Anew) => Err(NodeError::Anew(
-            shared.rejoins_through.get().map_or_else(restart, |it| restart_and_join(it)),
+            shared.lifecycle.rejoins_through.get().map_or_else(restart, |it| restart_and_join(it)),
         )),
     }
 }

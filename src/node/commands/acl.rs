@@ -95,7 +95,7 @@ fn deny(
     session: Option<&Session>,
     view: &NodeView<'_>,
 ) {
-    let users = &view.shared.users;
+    let users = &view.shared.clients.users;
     let counter = match denied.reason {
         "auth" => &users.denied.auth,
         "command" => &users.denied.command,
@@ -140,7 +140,9 @@ pub(crate) fn run(
         ("genpass", [] | [_]) => generate_password(arguments, reply)?,
         ("log", [] | [_]) => log(arguments, view, reply)?,
         ("load", _) => return load(view),
-        ("save", _) if view.shared.users.file.as_os_str().is_empty() => return Err(NO_FILE),
+        ("save", _) if view.shared.clients.users.file.as_os_str().is_empty() => {
+            return Err(NO_FILE);
+        }
         ("save", _) => {
             return Err(CommandError::text(
                 "ERR There was an error trying to save the ACLs: this server writes no files",
@@ -175,7 +177,7 @@ fn log(
     view: &NodeView<'_>,
     reply: &mut Reply,
 ) -> Result<(), CommandError> {
-    let log = &view.shared.users.log;
+    let log = &view.shared.clients.users.log;
     let count = match arguments {
         [argument] if is_keyword(argument, "RESET") => {
             log.clear();
@@ -192,11 +194,11 @@ fn log(
 
 /// ACL LOAD: reads this node's ACL file and replicates its users to all nodes.
 fn load(view: &NodeView<'_>) -> Result<Outcome, CommandError> {
-    let path = &view.shared.users.file;
+    let path = &view.shared.clients.users.file;
     if path.as_os_str().is_empty() {
         return Err(NO_FILE);
     }
-    if let Some(refusal) = view.shared.state().refusal() {
+    if let Some(refusal) = view.shared.lifecycle.state().refusal() {
         return Err(CommandError::text(refusal));
     }
     let users = read_file(path).map_err(|error| {

@@ -49,7 +49,7 @@ pub(crate) fn run(
             return Ok(report(ReportKind::ClusterReplicas { of }));
         }
         ("myshardid", _) => return Ok(report(ReportKind::ClusterShardId)),
-        ("myid", _) => reply.bulk(run_id(view.shared.boot).as_bytes()),
+        ("myid", _) => reply.bulk(run_id(view.shared.identity.boot).as_bytes()),
         ("keyslot", [key]) => reply.integer(key_slot(key).into()),
         ("help", _) => help(reply, "CLUSTER", HELP),
         ("failover", _) => return failover::cluster_failover(arguments),
@@ -210,10 +210,10 @@ fn node_lines(Group { nodes, slots, epoch, .. }: &Group) -> impl Iterator<Item =
 /// After an error, clients ask another node, whereas they would adopt an empty or outdated map.
 fn map_refusal(view: &NodeView<'_>) -> Option<&'static str> {
     let is_empty = |shard: Arc<Shard>| shard.view().map.claims().is_empty();
-    match view.shared.state() {
+    match view.shared.lifecycle.state() {
         _ if !mode::is_shard(view) => None,
         state @ (NodeState::Uninitialized | NodeState::Joining) => state.refusal(),
-        _ => (view.shared.sharding.get().is_none_or(is_empty))
+        _ => (view.shared.shards.own.get().is_none_or(is_empty))
             .then_some("CLUSTERDOWN this shard has not joined the others yet"),
     }
 }

@@ -54,7 +54,7 @@ pub(crate) fn run(
             reply.ok();
         }
         "rewrite" => {
-            let has_file = !view.shared.users.file.as_os_str().is_empty();
+            let has_file = !view.shared.clients.users.file.as_os_str().is_empty();
             let users = (!has_file).then_some(view.users);
             view.settings.rewrite(users).map_err(|error| failure(format!("ERR {error}")))?;
             log::info!("CONFIG REWRITE updated the configuration file");
@@ -81,7 +81,7 @@ pub(crate) fn is_replicated(name: &[u8]) -> bool {
 /// The command that replicates the ACL settings among `arguments`. Empty if there are none, or if
 /// the node is not in a cluster.
 fn acl_change(arguments: Arguments<'_, '_>, view: &NodeView<'_>) -> Vec<Vec<u8>> {
-    if view.shared.state().refusal().is_some() {
+    if view.shared.lifecycle.state().refusal().is_some() {
         return Vec::new();
     }
     let mut argv = vec![b"raft.acl".to_vec(), b"set".to_vec()];
@@ -99,8 +99,8 @@ fn credentials_change(arguments: Arguments<'_, '_>, view: &NodeView<'_>) -> Opti
     let mut pairs = arguments.chunks_exact(2);
     let is_changed = pairs.any(|pair| names.iter().any(|name| is_keyword(pair[0], name)));
     // In a shard, these settings change when the password of the other shards is rotated.
-    let is_shard = view.shared.sharding.get().is_some();
-    if !is_changed || is_shard || !view.shared.importing.state().is_active() {
+    let is_shard = view.shared.shards.own.get().is_some();
+    if !is_changed || is_shard || !view.shared.jobs.importing.state().is_active() {
         return None;
     }
     let [user, password] = names.map(|name| raw::bytes(&view.settings.get(name)));
@@ -128,7 +128,7 @@ fn set(
     }
     check_clients(&changes)?;
     let needs_cluster = changes.iter().any(|(name, _)| is_of_cluster(name.as_bytes()));
-    if needs_cluster && let Some(refusal) = view.shared.state().refusal() {
+    if needs_cluster && let Some(refusal) = view.shared.lifecycle.state().refusal() {
         return Err(CommandError::text(refusal));
     }
     if needs_cluster && changes_users {

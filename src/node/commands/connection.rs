@@ -17,9 +17,9 @@ use crate::engine::keyspace::database_among;
 use crate::engine::state::acl::{DEFAULT_USER, hash_of};
 use crate::node::host::clock::distinct_unix_micros;
 use crate::node::report::info::mode;
-use crate::node::shared::Shared;
 use crate::node::shared::session::Credential;
 use crate::node::shared::session::{ListenerKind, ReplyMode};
+use crate::node::shared::stats::Observed;
 use crate::node::shared::status::state::NodeState;
 
 const WRONG_PASSWORD: CommandError =
@@ -216,7 +216,7 @@ pub(crate) fn reset(session: &mut Session, view: &NodeView<'_>, reply: &mut Repl
     session.no_touch = false;
     session.maintenance = None;
     session.subscriptions.clear();
-    end_monitor(session, view.shared);
+    end_monitor(session, &view.shared.observed);
     session.replies = ReplyMode::On;
     session.stop_tracking();
     reply.protocol = Protocol::Resp2;
@@ -247,10 +247,10 @@ pub(crate) fn begin_monitor(scope: Scope, session: &mut Session, view: &NodeView
 }
 
 /// Ends MONITOR for this session.
-pub(crate) fn end_monitor(session: &mut Session, shared: &Shared) {
+pub(crate) fn end_monitor(session: &mut Session, observed: &Observed) {
     session.monitors_cluster = false;
     if std::mem::take(&mut session.monitors) {
-        shared.observed.monitoring.end();
+        observed.monitoring.end();
     }
 }
 
@@ -276,7 +276,7 @@ pub(crate) fn shutdown(
         return Err(CommandError::Syntax);
     }
     if abort {
-        return Err(match view.shared.state() {
+        return Err(match view.shared.lifecycle.state() {
             NodeState::Stopping | NodeState::Stopped => {
                 CommandError::text("ERR The shutdown cannot be aborted.")
             }
@@ -287,9 +287,9 @@ pub(crate) fn shutdown(
         return Err(CommandError::text("ERR Errors trying to SHUTDOWN. Check logs."));
     }
     // A second SHUTDOWN may add NOW or LEAVE, but cannot take them back.
-    view.shared.backups.lock().skips_final |= has("NOSAVE");
-    view.shared.exit.stop_now.fetch_or(has("NOW"), Ordering::Relaxed);
-    view.shared.exit.stop_leaves.fetch_or(has("LEAVE"), Ordering::Relaxed);
+    view.shared.jobs.backups.lock().skips_final |= has("NOSAVE");
+    view.shared.lifecycle.exit.stop_now.fetch_or(has("NOW"), Ordering::Relaxed);
+    view.shared.lifecycle.exit.stop_leaves.fetch_or(has("LEAVE"), Ordering::Relaxed);
     Ok(Outcome::Shutdown)
 }
 

@@ -15,7 +15,7 @@ pub(crate) fn run(
         help(reply, "HOTKEYS", HELP);
         return Ok(Outcome::Replied);
     }
-    match view.shared.state().refusal() {
+    match view.shared.lifecycle.state().refusal() {
         Some(refusal) => Err(CommandError::text(refusal)),
         None => Ok(Outcome::Wait(Wait::Hotkeys)),
     }

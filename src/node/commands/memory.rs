@@ -10,7 +10,6 @@ use crate::engine::base::reply::Reply;
 use crate::engine::command::NodeCommand;
 use crate::node::memory::gauge;
 use crate::node::report::info::Usage;
-use crate::node::shared::Shared;
 use crate::node::shared::stats::report::{EngineReport, RaftReport};
 use crate::sys;
 
@@ -83,7 +82,7 @@ pub(crate) fn doctor(
     let log_bytes = raft.status.as_ref().map_or(0, |status| status.log_bytes) as u64;
     let defragments = view.settings.get("activedefrag") == "yes";
     let usage = Usage::of(engine, view);
-    let Shared { ledger, findings, .. } = view.shared;
+    let (ledger, findings) = (&view.shared.ledger, &view.shared.identity.findings);
     let text = diagnosis(usage, log_bytes, defragments, findings);
     reply.verbatim(&format!("{text}Pools: {ledger}.\n"));
 }

@@ -211,7 +211,9 @@ fn try_run(
         NodeCommand::Info => return Ok(report(info_sections(arguments))),
         NodeCommand::Latency => return latency::run(argv, session, view, reply),
         // Nothing is ever saved, so this is the node's start time.
-        NodeCommand::Lastsave => reply.integer((view.shared.started_unix_ms / 1000) as i64),
+        NodeCommand::Lastsave => {
+            reply.integer((view.shared.identity.started_unix_ms / 1000) as i64)
+        }
         NodeCommand::Memory => return memory::run(argv, session, view, reply),
         NodeCommand::Migrate => return migrate::run(argv),
         NodeCommand::Monitor => return connection::monitor(argv, session, view, reply),

@@ -108,7 +108,7 @@ fn check_memory(
 
 /// Refuses the shard channels that this node's shard does not serve.
 fn check_slot(channels: Arguments<'_, '_>, view: &NodeView<'_>) -> Result<(), CommandError> {
-    let shard = view.shared.sharding.get().filter(|it| !it.layout().is_plain());
+    let shard = view.shared.shards.own.get().filter(|it| !it.layout().is_plain());
     let Some(shard) = shard else { return Ok(()) };
     match Route::of_keys(channels.iter().copied()) {
         Route::Slot(slot) if !shard.served().contains(slot) => Err(redirection(&shard, slot)),
@@ -189,7 +189,7 @@ pub(crate) fn run(
     }
     Ok(Outcome::Wait(match scope::default(session, view) {
         // A node without a cluster has no subscribers, and cannot read the directory.
-        Scope::Cluster if view.shared.state().refusal().is_none() => {
+        Scope::Cluster if view.shared.lifecycle.state().refusal().is_none() => {
             Wait::ClusterPubsub(argv[1..].iter().map(|argument| argument.to_vec()).collect())
         }
         _ => Wait::Pubsub(question),

@@ -21,6 +21,7 @@ use crate::node::shared::Shared;
 use crate::node::shared::clients::profiles::Profile;
 use crate::node::shared::contact::addresses;
 use crate::node::shared::contact::refusal::{ADDED_BY_JOIN_TEXT, UNKNOWN_SUBCOMMAND_TEXT};
+use crate::node::shared::contact::rejection_log::Refusals;
 use crate::node::shared::mail::AdminCommand;
 use crate::node::shared::mail::payloads::membership::Ready;
 use crate::numbers::{Boot, ClusterId, Index, MemberId, Millis, Term};
@@ -82,7 +83,7 @@ pub(super) fn cluster_or_load(
             ),
         },
         [name, ..] if is_keyword(name, "INIT") => {
-            view.shared.backups.lock().requested = Choice::Newest;
+            view.shared.jobs.backups.lock().requested = Choice::Newest;
             return cluster(arguments);
         }
         [name] if is_keyword(name, "ACCEPT-RESTORE") => {
@@ -91,8 +92,8 @@ pub(super) fn cluster_or_load(
         [name, address] if is_keyword(name, "SEED") => {
             check_peer(session, view)?;
             let address = parse_address(address)?;
-            if view.shared.sharding.get().is_none() {
-                view.shared.bus.add_seed(address);
+            if view.shared.shards.own.get().is_none() {
+                view.shared.shards.bus.add_seed(address);
             }
             reply.ok();
             return Ok(Outcome::Replied);
@@ -104,14 +105,14 @@ pub(super) fn cluster_or_load(
         }
         _ => return cluster(arguments),
     };
-    view.shared.backups.lock().requested = choice;
+    view.shared.jobs.backups.lock().requested = choice;
     init(&[], false)
 }
 
 fn accept_restore(shared: &Shared, reply: &mut Reply) -> Outcome {
-    let mut known = shared.backups.lock();
-    (known.warnings, known.is_accepted) = (Vec::new(), shared.importing.has_loaded());
-    if shared.state().refusal().is_none() {
+    let mut known = shared.jobs.backups.lock();
+    (known.warnings, known.is_accepted) = (Vec::new(), shared.jobs.importing.has_loaded());
+    if shared.lifecycle.state().refusal().is_none() {
         return Outcome::ThroughLog(["raft.setting", "BACKUP", "ACCEPTED"].map(Vec::from).into());
     }
     reply.ok();
@@ -132,7 +133,7 @@ pub(crate) fn answer_directly(
         _ if sentinel::is_port_request(arguments) => sentinel::port(view, reply),
         [name] if is_keyword(name, "ADDRESSES") => addresses::write(view.shared, reply),
         [name] if is_keyword(name, "PROFILE") => {
-            Profile::own(view.shared, view.settings).write(reply)
+            Profile::own(&view.shared.identity, view.settings).write(reply)
         }
         _ => return false,
     }
@@ -154,14 +155,14 @@ pub(crate) fn require_peer_auth(
 
 fn check_peer(session: &Session, view: &NodeView<'_>) -> Result<(), CommandError> {
     if !session.is_peer && view.settings.locks().keys().demands_proof() {
-        return Err(unproven(session, view.shared, view.now_ms));
+        return Err(unproven(session, &view.shared.refusals, view.now_ms));
     }
     Ok(())
 }
 
 /// Logs that a client without peer authentication has sent a command of nodes. Returns its error.
-pub(crate) fn unproven(session: &Session, shared: &Shared, now_ms: Millis) -> CommandError {
-    shared.refusals.log(&Failure::unproven(session.peer), now_ms);
+pub(crate) fn unproven(session: &Session, refusals: &Refusals, now_ms: Millis) -> CommandError {
+    refusals.log(&Failure::unproven(session.peer), now_ms);
     CommandError::text(
         "NOPERM only a node with this cluster's certificate (tls-cluster) or cluster-secret may \
          ask this",
@@ -414,7 +415,7 @@ pub(crate) fn config(
                 reply.bulk(name.as_bytes());
                 let value = match name {
                     // The setting is empty if the address is derived from others.
-                    "addr" => view.shared.client_address.clone(),
+                    "addr" => view.shared.identity.client_address.clone(),
                     _ => view.settings.get(setting),
                 };
                 reply.bulk(value.as_bytes());

@@ -20,7 +20,7 @@ pub(crate) fn replica_of(
     view: &NodeView<'_>,
 ) -> Result<Outcome, CommandError> {
     let [host, port] = arguments else { return Err(CommandError::Syntax) };
-    if let Some(refusal) = view.shared.state().refusal() {
+    if let Some(refusal) = view.shared.lifecycle.state().refusal() {
         return Err(CommandError::text(refusal));
     }
     let argv = |argv: &[&[u8]]| {
@@ -33,7 +33,9 @@ pub(crate) fn replica_of(
     let number = parse_integer(port).filter(|port| (0..=65535).contains(port));
     let number = number.ok_or(CommandError::text("ERR Invalid master port"))?;
     let address = address::join(&String::from_utf8_lossy(host), number);
-    if address == view.shared.client_address || view.shared.importing.is_member(&address) {
+    if address == view.shared.identity.client_address
+        || view.shared.jobs.importing.is_member(&address)
+    {
         return Err(CommandError::text(
             "ERR that address is a node of this cluster: REPLICAOF imports from an external \
              server; use RAFT.CLUSTER JOIN to add a member",
@@ -57,7 +59,7 @@ pub(crate) fn probe_source(
         return Err(CommandError::text("ERR the arguments are too long"));
     }
     let addresses = addresses.iter().map(|it| String::from_utf8_lossy(it).into_owned()).collect();
-    match probe::poll(&view.shared.importing, view.settings, id, [user, password], addresses) {
+    match probe::poll(&view.shared.jobs.importing, view.settings, id, [user, password], addresses) {
         Poll::Pending => reply.null(),
         Poll::Ready(Ok(())) => reply.ok(),
         Poll::Ready(Err(why)) => reply.bulk(why.as_bytes()),
@@ -67,7 +69,7 @@ pub(crate) fn probe_source(
 
 /// The value of `replicaof` in CONFIG GET.
 pub(crate) fn source_address(view: &NodeView<'_>) -> String {
-    let import = view.shared.importing.state();
+    let import = view.shared.jobs.importing.state();
     import.source().map_or(String::new(), |Source { host, port, .. }| {
         format!("{} {port}", String::from_utf8_lossy(host))
     })

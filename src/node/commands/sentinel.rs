@@ -130,7 +130,7 @@ pub(super) fn run_subcommand(
             Outcome::Replied
         }
         ("myid", []) => {
-            reply.bulk(run_id(view.shared.boot).as_bytes());
+            reply.bulk(run_id(view.shared.identity.boot).as_bytes());
             Outcome::Replied
         }
         ("help", []) => {
@@ -175,7 +175,7 @@ pub(crate) fn finish(
     view: &NodeView<'_>,
     reply: &mut Reply,
 ) {
-    let (nodes, state) = (members(raft, view), view.shared.state());
+    let (nodes, state) = (members(raft, view), view.shared.lifecycle.state());
     let Some((master, replicas)) = nodes.split_first() else {
         return finish_unknown(lookup, view, reply);
     };
@@ -197,7 +197,7 @@ pub(crate) fn finish(
             }
         }
         SentinelQuery::Sentinels => {
-            let ports = view.shared.sentinels.ports();
+            let ports = view.shared.clients.sentinels.ports();
             let fields = ports.into_iter().filter_map(|(boot, port)| {
                 let node = nodes.iter().find(|node| node.id == run_id(boot))?;
                 Some(sentinel_fields(node, port, view))
@@ -227,9 +227,10 @@ fn write_address(host: &str, port: u16, reply: &mut Reply) {
 
 /// The replies of a node that has no link to a leader.
 fn finish_unknown(lookup: &SentinelQuery, view: &NodeView<'_>, reply: &mut Reply) {
-    let is_joining = matches!(view.shared.state(), NodeState::Uninitialized | NodeState::Joining);
+    let is_joining =
+        matches!(view.shared.lifecycle.state(), NodeState::Uninitialized | NodeState::Joining);
     match lookup {
-        SentinelQuery::Address => match view.shared.sentinels.join_leader() {
+        SentinelQuery::Address => match view.shared.clients.sentinels.join_leader() {
             Some(address) if is_joining => {
                 let (host, port) = info::host_and_port(&address);
                 write_address(host, port, reply);
@@ -249,7 +250,7 @@ fn info_text(known: Option<(&Node, &[Node])>, view: &NodeView<'_>) -> String {
         "# Server".to_owned(),
         format!("redis_version:{}", mode::redis_version(view)),
         "redis_mode:sentinel".to_owned(),
-        format!("run_id:{}", run_id(view.shared.boot)),
+        format!("run_id:{}", run_id(view.shared.identity.boot)),
         format!("tcp_port:{}", view.settings.get("sentinel-port")),
         String::new(),
         "# Sentinel".to_owned(),
@@ -258,7 +259,7 @@ fn info_text(known: Option<(&Node, &[Node])>, view: &NodeView<'_>) -> String {
     ];
     if let Some((master, replicas)) = known {
         let (name, host, port) = (view.settings.get(NAME), &master.host, master.port);
-        let (count, sentinels) = (replicas.len(), view.shared.sentinels.ports().len() + 1);
+        let (count, sentinels) = (replicas.len(), view.shared.clients.sentinels.ports().len() + 1);
         let address = format!("{host}:{port},slaves={count},sentinels={sentinels}");
         lines.push(format!("master0:name={name},status=ok,address={address}"));
     }
@@ -296,7 +297,7 @@ fn master_fields(
         ("role-reported", "master".to_owned()),
         ("config-epoch", status.map_or(0, |status| status.term.0).to_string()),
         ("num-slaves", replicas.len().to_string()),
-        ("num-other-sentinels", view.shared.sentinels.ports().len().to_string()),
+        ("num-other-sentinels", view.shared.clients.sentinels.ports().len().to_string()),
         ("quorum", quorum.to_string()),
     ]
 }

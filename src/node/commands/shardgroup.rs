@@ -16,10 +16,10 @@ pub(crate) fn run(
     view: &NodeView<'_>,
     reply: &mut Reply,
 ) -> Result<Outcome, CommandError> {
-    if let Some(refusal) = view.shared.state().refusal() {
+    if let Some(refusal) = view.shared.lifecycle.state().refusal() {
         return Err(CommandError::text(refusal));
     }
-    let shard = view.shared.sharding.get();
+    let shard = view.shared.shards.own.get();
     let shard = shard.ok_or(CommandError::text("ERR RedisRaft sharding not enabled"))?;
     let is = |keyword| is_keyword(arguments[0], keyword);
     match &arguments[1..] {

@@ -40,7 +40,7 @@ pub(crate) fn replconf(
         // Unlike INFO, this does not wait for a role that may be busy.
         [option] if is_keyword(option, "backup-members") => {
             check_backup_permission(session)?;
-            reply.bulk(view.shared.importing.members().join(" ").as_bytes());
+            reply.bulk(view.shared.jobs.importing.members().join(" ").as_bytes());
             return Ok(Outcome::Replied);
         }
         [option, id, text]
@@ -62,7 +62,7 @@ pub(crate) fn replconf(
         _ => return configure(arguments, session, reply).map(|()| Outcome::Replied),
     };
     check_backup_permission(session)?;
-    if let Some(refusal) = view.shared.state().refusal() {
+    if let Some(refusal) = view.shared.lifecycle.state().refusal() {
         return Err(CommandError::text(refusal));
     }
     let argv = ["raft.setting", "BACKUP"].into_iter().chain(event.split(' '));
@@ -78,7 +78,7 @@ fn poll(
     session: &Session,
     view: &NodeView<'_>,
 ) -> Result<&'static str, CommandError> {
-    let mut known = view.shared.backups.lock();
+    let mut known = view.shared.jobs.backups.lock();
     let (is_stopping, awaits_final) = (known.is_stopping, known.awaits_final);
     let schedule = known.poll(id).ok_or(CommandError::text("ERR too many backup schedules"))?;
     schedule.is_local = session.peer.ip() == session.local.ip();
@@ -92,7 +92,7 @@ fn poll(
     }
     let has_final = schedule.has_final;
     known.has_final |= has_final;
-    Ok(match view.shared.state() {
+    Ok(match view.shared.lifecycle.state() {
         _ if awaits_final && !has_final => phase::FINAL,
         _ if is_stopping => phase::STOPPING,
         NodeState::Up => phase::UP,
@@ -208,11 +208,11 @@ pub(crate) fn sync(
         [id, next, ..] => Some((id.to_vec(), integer(next)?)),
         _ => None,
     };
-    if let Some(reason) = view.shared.state().refusal() {
+    if let Some(reason) = view.shared.lifecycle.state().refusal() {
         return Err(failure(refusal(reason)));
     }
     let has_others =
-        view.shared.sharding.get().is_some_and(|it| it.view().others().next().is_some());
+        view.shared.shards.own.get().is_some_and(|it| it.view().others().next().is_some());
     if has_others && !session.is_direct && mode::forwards(view) {
         return Err(CommandError::text(
             "ERR this would copy only one shard; use 'mayfly backup' or 'mayfly import'",

@@ -78,9 +78,14 @@ impl Node {
 
     /// This node, while it has no cluster.
     fn alone(view: &NodeView<'_>) -> Self {
-        let (shared, peer_port) = (view.shared, host_and_port(&view.shared.peer_address).1);
-        let node =
-            Self::new(run_id(shared.boot), &shared.client_address, peer_port, Health::Online);
+        let (shared, peer_port) =
+            (view.shared, host_and_port(&view.shared.identity.peer_address).1);
+        let node = Self::new(
+            run_id(shared.identity.boot),
+            &shared.identity.client_address,
+            peer_port,
+            Health::Online,
+        );
         Self { is_self: true, ..node }
     }
 
@@ -111,7 +116,7 @@ pub(crate) fn members(raft: &RaftReport, view: &NodeView<'_>) -> Vec<Node> {
 pub(crate) fn groups(raft: &RaftReport, view: &NodeView<'_>) -> Vec<Group> {
     let status = raft.status.as_ref();
     let has_leader = status.is_some_and(|status| status.leader_id.is_some());
-    let mut groups = match view.shared.sharding.get() {
+    let mut groups = match view.shared.shards.own.get() {
         Some(shard) => {
             let group = |record: &Record| match record.name == shard.name() {
                 true => {
@@ -140,8 +145,8 @@ pub(crate) fn groups_for(session: &Session, raft: &RaftReport, view: &NodeView<'
     for node in groups.iter_mut().flat_map(|group| &mut group.nodes) {
         let address = format!("{}:{}", node.host, node.port);
         node.profile = match node.is_self {
-            true => Profile::own(view.shared, view.settings),
-            false => view.shared.profiles.get(&address).unwrap_or_default(),
+            true => Profile::own(&view.shared.identity, view.settings),
+            false => view.shared.clients.profiles.get(&address).unwrap_or_default(),
         };
         node.port = session.other_port.and_then(|it| node.profile.port(it)).unwrap_or(node.port);
     }

@@ -8,8 +8,8 @@ use crate::client::Reply;
 use crate::config::raw;
 use crate::engine::handlers::shard::exports_open_users;
 use crate::node::cluster::bootstrap::conflicts::OpenCluster;
-use crate::node::shared::Ending;
 use crate::node::shared::contact::login::user_name;
+use crate::node::shared::lifecycle::Ending;
 use crate::numbers::ClusterId;
 use crate::shard::{self, Revision};
 
@@ -43,9 +43,10 @@ pub(super) async fn copy(local: &Local, mut source: ShardLink) -> Result<(), Lin
     let mut own = local.own();
     let adopt = async {
         let content = export(&mut source).await?;
-        let has_password = local.settings.current().requires_password(&local.shared.users.lines);
+        let has_password =
+            local.settings.current().requires_password(&local.shared.clients.users.lines);
         if has_password && exports_open_users(&content) {
-            local.shared.end(Ending::NotAdmitted(OpenCluster.to_string()));
+            local.shared.lifecycle.end(Ending::NotAdmitted(OpenCluster.to_string()));
             return Err(LinkError::Failed(OpenCluster.to_string()));
         }
         own.call(&[b"RAFT.SHARD", b"ADOPT", &content]).await
@@ -85,7 +86,7 @@ impl Repairer {
     /// Repairs a shard that still lacks a revision of the last step. Until then, the change itself
     /// is probably in flight.
     pub(crate) async fn step(&mut self) -> Result<(), LinkError> {
-        let (ours, shard) = (self.local.shared.bus.revision(), self.local.shard()?);
+        let (ours, shard) = (self.local.shared.shards.bus.revision(), self.local.shard()?);
         if ours <= self.theirs || shard.has_left() {
             return Ok(());
         }

@@ -43,7 +43,7 @@ struct Coordinator<'a> {
 }
 
 pub(super) async fn run(local: &Local) {
-    let bus = &local.shared.bus;
+    let bus = &local.shared.shards.bus;
     loop {
         lead(local).or(messages::confirm(local)).await;
         bus.retain_problems(|_| false);
@@ -53,7 +53,7 @@ pub(super) async fn run(local: &Local) {
 
 /// Returns once this node does not lead.
 async fn lead(local: &Local) {
-    let (bus, mut coordinator) = (&local.shared.bus, Coordinator::new(local));
+    let (bus, mut coordinator) = (&local.shared.shards.bus, Coordinator::new(local));
     while let Some(leadership) = bus.leadership() {
         let pause = coordinator.step(&leadership).await.unwrap_or_else(|error| {
             // A failure usually means that this node is about to lose its leadership.
@@ -77,7 +77,7 @@ impl<'a> Coordinator<'a> {
     /// Returns how long to wait for the next step if nothing changes.
     async fn step(&mut self, leadership: &Leadership) -> Result<Duration, LinkError> {
         let (local, shared) = (self.local, &self.local.shared);
-        let Some(shard) = shared.sharding.get() else {
+        let Some(shard) = shared.shards.own.get() else {
             // Copied settings must not be mistaken for the cluster's initial ones.
             return if shared.apply.has_cluster_settings.load(Acquire) {
                 self.enroller.step(local, leadership).await
@@ -113,7 +113,10 @@ impl<'a> Coordinator<'a> {
         self.log_disputes(&shard);
         let pause = self.search.poll(local, &shard, INTERVAL);
         let is_seed = |subject: &str| self.search.is_active() && subject.contains(':');
-        shared.bus.retain_problems(|subject| self.peers.contains_key(subject) || is_seed(subject));
+        shared
+            .shards
+            .bus
+            .retain_problems(|subject| self.peers.contains_key(subject) || is_seed(subject));
         Ok(pause)
     }
 
@@ -131,7 +134,7 @@ impl<'a> Coordinator<'a> {
     }
 
     fn details(&mut self, leadership: &Leadership) -> Details {
-        let (bus, settings) = (&self.local.shared.bus, &self.local.settings);
+        let (bus, settings) = (&self.local.shared.shards.bus, &self.local.settings);
         let current = bus.users();
         let known = self.users.take().filter(|(users, _)| Arc::ptr_eq(users, &current));
         let users = known.map_or_else(|| digest_of(&current.to_seed().users) as u64, |it| it.1);
@@ -153,7 +156,7 @@ impl<'a> Coordinator<'a> {
     }
 
     fn update_peers(&mut self, shard: &Shard) {
-        let (view, backlog) = (shard.view(), &self.local.shared.bus.backlog);
+        let (view, backlog) = (shard.view(), &self.local.shared.shards.bus.backlog);
         // Only the previous leader knew which messages it had sent.
         let cursor = if std::mem::take(&mut self.is_new) { backlog.start() } else { backlog.end() };
         let (own, awaited) = (own_news(shard), shard.awaited());

@@ -32,7 +32,7 @@ impl Enroller {
     ) -> Result<Duration, LinkError> {
         let is_late = self.started.get_or_insert_with(Instant::now).elapsed() > STARTUP_GRACE;
         let level = if is_late { log::Level::Warn } else { log::Level::Info };
-        let obstacle = match &local.shared.bus.options {
+        let obstacle = match &local.shared.shards.bus.options {
             // This node may not have applied its predecessor's entry yet.
             _ if local.own().state().await?.is_some() => None,
             Some(options) => self.enroll(local, leader, options).await?,

@@ -158,7 +158,7 @@ impl<T: Transport> ShardLink<T> {
         connection.in_flight += 1;
         let sent = connection.client.send_encoded(&request).await;
         if let Some(traffic) = self.traffic {
-            traffic(&self.shared.bus).count_request(request.len());
+            traffic(&self.shared.shards.bus).count_request(request.len());
         }
         sent.map_err(|error| self.fail_with(error))
     }
@@ -191,7 +191,7 @@ impl<T: Transport> ShardLink<T> {
         let reply = connection.client.receive().await;
         let reply = reply.map_err(|error| self.fail_with(error))?;
         if let Some(traffic) = self.traffic {
-            traffic(&self.shared.bus).count_reply(wire_bytes(&reply));
+            traffic(&self.shared.shards.bus).count_reply(wire_bytes(&reply));
         }
         Ok(reply)
     }
@@ -248,11 +248,11 @@ impl<T: Transport> ShardLink<T> {
     /// The nodes to try, the most promising first.
     fn addresses(&self) -> Vec<String> {
         let name = match &self.target {
-            Target::Own => return vec![self.shared.client_address.clone()],
+            Target::Own => return vec![self.shared.identity.client_address.clone()],
             Target::Address(address) => return vec![address.clone()],
             Target::Shard(name) => name,
         };
-        let Some(shard) = self.shared.sharding.get() else { return Vec::new() };
+        let Some(shard) = self.shared.shards.own.get() else { return Vec::new() };
         let record = shard.view().shard(name);
         let mut nodes: Vec<_> = record.iter().flat_map(|it| &it.details.nodes).collect();
         nodes.sort_by_key(|node| {
@@ -264,7 +264,7 @@ impl<T: Transport> ShardLink<T> {
     /// Whether the shard's own leader has lost contact with this node.
     fn is_reported_down(&self, address: &str) -> bool {
         let Target::Shard(name) = &self.target else { return false };
-        let Some(shard) = self.shared.sharding.get() else { return false };
+        let Some(shard) = self.shared.shards.own.get() else { return false };
         let nodes = shard.view().shard(name).map_or(&[][..], |record| &record.details.nodes);
         !nodes.iter().any(|node| node.address == address && node.health != Health::Failed)
     }
@@ -334,7 +334,7 @@ impl<T: Transport> ShardLink<T> {
 
     fn open_own(&self) -> Result<T, ClientError> {
         let (near, far) = UnixStream::pair()?;
-        let net = self.shared.importing.net.get();
+        let net = self.shared.jobs.importing.net.get();
         net.inspect(|net| net.send(ToNet::OwnThread(OwnedFd::from(far).into())));
         // Reads, writes and timeouts work alike on both kinds of socket.
         T::over(TcpStream::from(OwnedFd::from(near)), self.timeout)

@@ -20,7 +20,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Logs which messages the other shards have received, so that publishers on all nodes can resume.
 pub(super) async fn confirm(local: &Local) {
-    let backlog = &local.shared.bus.backlog;
+    let backlog = &local.shared.shards.bus.backlog;
     timeout(START_TIMEOUT, backlog.until_any_destination()).await;
     loop {
         backlog.until_confirmable().await;
@@ -54,13 +54,13 @@ impl Sender {
 
     /// Sends the next messages in one request.
     pub(crate) async fn send(&mut self, link: &mut ShardLink) -> Result<(), LinkError> {
-        let entries = self.local.shared.bus.backlog.read(self.cursor);
+        let entries = self.local.shared.shards.bus.backlog.read(self.cursor);
         entries.first().into_iter().for_each(|first| self.drop_before(first.start));
         let (to, from) = (hex(self.to), hex(self.local.shard()?.view().own().incarnation.cluster));
         let partial = entries.iter().rfind(|entry| entry.is_partial);
         if let Some(skip) = partial.map(|_| Skip::Gap).or(self.skip) {
             let cursor = partial.map_or(self.cursor, |entry| entry.end);
-            let index = self.local.shared.bus.backlog.index_before(cursor).to_string();
+            let index = self.local.shared.shards.bus.backlog.index_before(cursor).to_string();
             let reason = if skip == Skip::Gap { "GAP" } else { "START" };
             link.call(&["RAFT.SHARD", "SKIP", &to, &from, &index, reason].map(str::as_bytes))
                 .await?;
@@ -87,7 +87,7 @@ impl Sender {
     /// Drops the messages before `cursor`.
     pub(crate) fn drop_before(&mut self, cursor: Cursor) {
         if cursor > self.cursor {
-            self.local.shared.bus.dropped_messages.fetch_add(cursor - self.cursor, Relaxed);
+            self.local.shared.shards.bus.dropped_messages.fetch_add(cursor - self.cursor, Relaxed);
             (self.cursor, self.skip) = (cursor, Some(Skip::Gap));
         }
     }

@@ -69,13 +69,13 @@ impl Local {
     /// RAFT.SHARDGROUP LINK: introduces this shard to the one at `address`, and answers the client.
     pub(crate) fn link_shard(self, address: String, admin: Admin, net: &Mailbox<ToNet>) {
         let shared = &self.shared;
-        if shared.bus.is_linking.swap(true, AcqRel) {
+        if shared.shards.bus.is_linking.swap(true, AcqRel) {
             return admin.answer(net, |it| it.error_text("TRYAGAIN another link is in progress"));
         }
         let mailbox = net.clone();
         let started = self.spawn(async move |local| {
             let outcome = seeds::introduce(&local, &address, true).await;
-            local.shared.bus.is_linking.store(false, Release);
+            local.shared.shards.bus.is_linking.store(false, Release);
             admin.answer(&mailbox, |reply| match outcome {
                 Ok(true) => reply.ok(),
                 Ok(false) => reply.error_text("ERR that node belongs to this shard"),
@@ -88,7 +88,7 @@ impl Local {
             });
         });
         if let Err(error) = started {
-            shared.bus.is_linking.store(false, Release);
+            shared.shards.bus.is_linking.store(false, Release);
             admin.answer(net, |it| it.error_text(&format!("ERR cannot start a thread: {error}")));
         }
     }
@@ -96,13 +96,14 @@ impl Local {
     /// Starts a task from any thread.
     fn spawn(&self, task: impl AsyncFnOnce(Self) + Send + 'static) -> io::Result<()> {
         let local = self.clone();
-        tasks::use_task_queues(self.shared.interface);
+        tasks::use_task_queues(self.shared.identity.interface);
         tasks::submit(Queue::Control, async move || task(local).await)
     }
 
     fn shard(&self) -> Result<Arc<Shard>, LinkError> {
         self.shared
-            .sharding
+            .shards
+            .own
             .get()
             .ok_or_else(|| LinkError::Refused(Refusal::NotSharded.to_string()))
     }
@@ -123,7 +124,7 @@ impl Local {
 
     /// Shows a problem in INFO, and logs it unless it is already shown.
     fn report(&self, subject: &str, level: log::Level, problem: &str) {
-        if self.shared.bus.set_problem(subject, Some(problem)) {
+        if self.shared.shards.bus.set_problem(subject, Some(problem)) {
             log::log!(level, "{problem}");
         }
     }

@@ -71,7 +71,7 @@ impl Peer {
         cursor: Cursor,
         news: u64,
     ) -> Self {
-        local.shared.bus.backlog.note_sent(name, cursor);
+        local.shared.shards.bus.backlog.note_sent(name, cursor);
         let (name, news, is_stopped) = (name.to_owned(), news.into(), false.into());
         let link = local.link(Target::Shard(name.clone())).with_timeout(TIMEOUT);
         let control = Rc::new(Control { name, cluster, news, is_stopped });
@@ -92,7 +92,7 @@ impl Peer {
 
     pub(crate) fn notify(&self, news: u64) {
         if self.control.news.replace(news) != news {
-            self.local.shared.bus.backlog.wake();
+            self.local.shared.shards.bus.backlog.wake();
         }
     }
 }
@@ -100,8 +100,8 @@ impl Peer {
 impl Drop for Peer {
     fn drop(&mut self) {
         self.control.is_stopped.set(true);
-        self.local.shared.bus.backlog.remove_destination(&self.control.name);
-        self.local.shared.bus.backlog.wake();
+        self.local.shared.shards.bus.backlog.remove_destination(&self.control.name);
+        self.local.shared.shards.bus.backlog.wake();
     }
 }
 
@@ -153,7 +153,7 @@ impl Worker {
                 let pause = self.fetcher.pause.filter(|it| *it < PROBE_INTERVAL);
                 fetch_at = pause.map_or(probe_at, |it| Instant::now() + it);
             }
-            self.messages.drop_before(shared.bus.backlog.start());
+            self.messages.drop_before(shared.shards.bus.backlog.start());
             if may_forward {
                 let outcome = self.messages.send(&mut self.link).await;
                 refuses_messages = matches!(outcome, Err(LinkError::Refused(_)));
@@ -164,11 +164,11 @@ impl Worker {
             if control.is_stopped.get() {
                 return;
             }
-            shared.bus.backlog.note_sent(&control.name, self.messages.cursor);
+            shared.shards.bus.backlog.note_sent(&control.name, self.messages.cursor);
             let is_reachable = self.local.shard().is_ok_and(|it| it.is_reachable(&control.name));
             let is_skipped = !is_reachable || refuses_view || refuses_messages;
-            shared.bus.backlog.set_skipped(&control.name, is_skipped);
-            let has_work = shared.bus.backlog.until(|end| {
+            shared.shards.bus.backlog.set_skipped(&control.name, is_skipped);
+            let has_work = shared.shards.bus.backlog.until(|end| {
                 control.is_stopped.get()
                     || control.news.get() != seen
                     || may_forward && end > self.messages.cursor
@@ -210,13 +210,13 @@ impl Worker {
         }
         let (count, since) = self.failures.take().unwrap_or((0, Instant::now()));
         match outcome {
-            Ok(()) => drop(local.shared.bus.set_problem(name, None)),
+            Ok(()) => drop(local.shared.shards.bus.set_problem(name, None)),
             Err(LinkError::Refused(error)) => {
                 let text = format!("cannot exchange the slot map with shard '{name}': {error}");
                 local.report(name, log::Level::Warn, &text);
             }
             Err(LinkError::Failed(error)) => {
-                local.shared.bus.set_problem(name, Some(error));
+                local.shared.shards.bus.set_problem(name, Some(error));
                 self.failures = Some((count.saturating_add(1), since));
                 if count + 1 < FAILURES_MAX || since.elapsed() < FAILURE_TIME_MAX {
                     return RETRY_PAUSE;

@@ -27,7 +27,7 @@ pub(super) async fn initial_slots(
     options: &ShardOptions,
     is_cold_start: bool,
 ) -> SlotSet {
-    let backups = &local.shared.backups;
+    let backups = &local.shared.jobs.backups;
     if let Some(slots) = backups.lock().initial_slots.clone() {
         return slots;
     }
@@ -80,14 +80,14 @@ struct Poll {
 impl Poll {
     /// Asks the seeds, and then their peers. Returns whether there is nothing more to wait for.
     async fn round(&mut self, local: &Local, options: &ShardOptions) -> bool {
-        self.seeds.extend(local.shared.bus.seeds());
+        self.seeds.extend(local.shared.shards.bus.seeds());
         let seeds = Vec::from_iter(self.seeds.iter().cloned());
-        let mut peers = BTreeSet::from_iter(local.shared.backups.lock().peers.clone());
+        let mut peers = BTreeSet::from_iter(local.shared.jobs.backups.lock().peers.clone());
         self.has_started.insert(options.name.clone(), true);
         let is_refused = self.ask(local, options, &seeds, &mut peers).await;
         let others = Vec::from_iter(peers.into_iter().filter(|it| !seeds.contains(it)));
         self.ask(local, options, &others, &mut BTreeSet::new()).await;
-        self.has_survivor |= local.shared.bus.last_call().is_some();
+        self.has_survivor |= local.shared.shards.bus.last_call().is_some();
         // A shard that has loaded its backup may demand a password which this one has yet to load.
         let is_futile = is_refused && self.has_started.values().all(|it| *it);
         self.has_survivor || is_futile || self.awaited(options).is_empty()

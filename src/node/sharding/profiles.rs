@@ -10,6 +10,7 @@ use super::link::{ShardLink, Target};
 use crate::node::report::info::run_id;
 use crate::node::shared::Shared;
 use crate::node::shared::clients::profiles::Profile;
+use crate::node::shared::clients::profiles::Profiles;
 use crate::node::shared::settings::Live;
 use crate::numbers::Boot;
 use crate::raft::types::Member;
@@ -40,7 +41,8 @@ struct Watched {
 
 impl ProfileWatch {
     pub(crate) fn tick(&mut self, members: &[Member], shared: &Arc<Shared>, live: &Live) {
-        let version = (shared.sharding.changes(), members.iter().fold(0, |all, it| all ^ it.boot));
+        let version =
+            (shared.shards.own.changes(), members.iter().fold(0, |all, it| all ^ it.boot));
         let is_recent = |(seen, at): (_, Instant)| seen == version && at.elapsed() < INTERVAL;
         let is_current = self.checked.is_some_and(is_recent);
         if is_current && self.in_flight == 0 {
@@ -50,9 +52,11 @@ impl ProfileWatch {
         let now = Instant::now();
         if !is_current {
             self.checked = Some((version, now));
-            self.follow(wanted(members, &local), shared, now);
+            self.follow(wanted(members, &local), &shared.clients.profiles, now);
         }
-        self.nodes.iter_mut().for_each(|(address, node)| node.collect(address, shared, now));
+        self.nodes
+            .iter_mut()
+            .for_each(|(address, node)| node.collect(address, &shared.clients.profiles, now));
         self.in_flight = self.nodes.values().filter(|node| node.request.is_some()).count();
         let due = self.nodes.iter_mut().filter(|(_, it)| it.request.is_none() && it.due <= now);
         for (address, node) in due.take(IN_FLIGHT_MAX - self.in_flight) {
@@ -62,23 +66,23 @@ impl ProfileWatch {
     }
 
     /// A restarted node keeps the profile of its predecessor until it has answered.
-    fn follow(&mut self, wanted: BTreeMap<String, String>, shared: &Shared, now: Instant) {
+    fn follow(&mut self, wanted: BTreeMap<String, String>, profiles: &Profiles, now: Instant) {
         let mut old = std::mem::take(&mut self.nodes);
         for (address, id) in wanted {
             let known = old.remove(&address).filter(|node| node.id == id);
             let new = Watched { id, due: now, backoff: INTERVAL, request: None };
             self.nodes.insert(address, known.unwrap_or(new));
         }
-        old.keys().for_each(|address| shared.profiles.remove(address));
+        old.keys().for_each(|address| profiles.remove(address));
     }
 }
 
 impl Watched {
     /// Takes the outcome of a request that has ended.
-    fn collect(&mut self, address: &str, shared: &Shared, now: Instant) {
+    fn collect(&mut self, address: &str, profiles: &Profiles, now: Instant) {
         let Some(request) = self.request.take_if(|it| it.is_disconnected()) else { return };
         if let Ok(profile) = request.try_recv() {
-            shared.profiles.insert(address, profile);
+            profiles.insert(address, profile);
             self.backoff = REFRESH_INTERVAL;
         }
         self.due = now + self.backoff;
@@ -88,16 +92,19 @@ impl Watched {
 
 /// The address and id of each node to ask.
 fn wanted(members: &[Member], Local { shared, settings }: &Local) -> BTreeMap<String, String> {
-    let own = Profile::own(shared, settings);
+    let own = Profile::own(&shared.identity, settings);
     if own.both_ports().is_none() && own.zone.is_none() {
         return BTreeMap::new();
     }
-    let shard = shared.sharding.get();
+    let shard = shared.shards.own.get();
     let records = shard.iter().flat_map(|shard| shard.view().others());
     let others = records.flat_map(|record| &record.details.nodes);
     let others = others.map(|node| (node.address.clone(), node.id.clone()));
     let members = members.iter().map(|it| (it.client_address.clone(), run_id(it.boot)));
-    others.chain(members).filter(|(address, _)| *address != shared.client_address).collect()
+    others
+        .chain(members)
+        .filter(|(address, _)| *address != shared.identity.client_address)
+        .collect()
 }
 
 /// The channel is closed when the request has ended.

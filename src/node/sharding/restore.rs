@@ -36,7 +36,7 @@ pub(crate) struct Share {
 impl Share {
     /// Blocks until the seeds have answered. `None` if the cluster is not to be a shard.
     pub(crate) fn predict(local: &Local, cluster: ClusterId) -> Result<Option<Self>, String> {
-        let Some(options) = &local.shared.bus.options else { return Ok(None) };
+        let Some(options) = &local.shared.shards.bus.options else { return Ok(None) };
         let (name, may_claim) = (options.name.clone(), !options.initial_slots.is_empty());
         let member = block_on(local, async move |local| {
             let (mut survey, mut backoff) = (Survey::before_loading(), Backoff::default());
@@ -54,7 +54,7 @@ impl Share {
         let initial = block_on(local, async move |local| {
             placement::initial_slots(local, &own, is_cold_start).await
         })?;
-        local.shared.bus.set_problem("", None);
+        local.shared.shards.bus.set_problem("", None);
         let map = member.as_ref().map(|it| it.map.clone()).unwrap_or_default();
         let previous = map.slots_of(&options.name);
         let slots = previous.union(&initial.intersection(&map.unclaimed()));
@@ -128,7 +128,7 @@ impl Contents {
         let restore = Restore { file: file.clone(), missing: BTreeMap::new() };
         // A load that is repeated needs no second audit. A shard without slots has restored no
         // keys, and usually joins a running cluster, whose keys are newer than the backup's.
-        if local.shared.bus.set_restore(restore).is_none() && !share.slots.is_empty() {
+        if local.shared.shards.bus.set_restore(restore).is_none() && !share.slots.is_empty() {
             let (keys, loaded) = (self.keys.clone(), share.slots.clone());
             let audit = Audit { local: local.clone(), file, keys, loaded, survivors };
             local.spawn(async move |_| audit.run().await).map_err(cannot_start)?;
@@ -198,11 +198,11 @@ struct Audit {
 
 impl Audit {
     async fn run(self) {
-        let (mut backoff, bus) = (Backoff::default(), &self.local.shared.bus);
+        let (mut backoff, bus) = (Backoff::default(), &self.local.shared.shards.bus);
         // `None` until the shard has joined. Slots that it gives away later take their keys along.
         let mut dropped: Option<SlotSet> = None;
         while dropped.as_ref().is_none_or(|slots| !slots.is_empty()) {
-            let sharding = &self.local.shared.sharding;
+            let sharding = &self.local.shared.shards.own;
             let seen = sharding.changes();
             let Some(shard) = sharding.get().filter(|it| it.view().has_joined) else {
                 timeout(backoff.next(), sharding.changed(seen)).await;
@@ -213,7 +213,7 @@ impl Audit {
                 let foreign = view.map.slots_of(&view.name).intersection(&self.loaded).complement();
                 foreign.iter().filter(|slot| self.keys[usize::from(*slot)] > 0).collect()
             });
-            if self.local.shared.backups.lock().is_accepted {
+            if self.local.shared.jobs.backups.lock().is_accepted {
                 *dropped = SlotSet::default();
             }
             let missing = self.follow_up(view, dropped).await;

@@ -92,7 +92,7 @@ fn missing_seeds(local: &Local, shard: &Shard) -> Vec<String> {
         || view.map.claims().is_empty()
         || view.others().any(|record| !shard.is_reachable(&record.name))
         || !view.has_joined;
-    let Some(options) = local.shared.bus.options.as_ref().filter(|_| is_any_missing) else {
+    let Some(options) = local.shared.shards.bus.options.as_ref().filter(|_| is_any_missing) else {
         return Vec::new();
     };
     let found = view.members().filter(|record| shard.is_reachable(&record.name));
@@ -103,7 +103,7 @@ fn missing_seeds(local: &Local, shard: &Shard) -> Vec<String> {
 async fn ask_all(local: &Local, addresses: &[String]) {
     for_each(local, addresses, async |local, address| {
         match introduce(local, address, false).await {
-            Ok(_) => drop(local.shared.bus.set_problem(address, None)),
+            Ok(_) => drop(local.shared.shards.bus.set_problem(address, None)),
             Err(LinkError::Failed(error)) => local.report(address, log::Level::Debug, &error),
             Err(LinkError::Refused(error)) => {
                 local.report(
@@ -163,7 +163,9 @@ pub(super) async fn introduce(
 /// Makes this node known to a starting shard, which may be waiting to compare backups with it and
 /// have no seed that leads here.
 pub(super) async fn announce(local: &Local, link: &mut ShardLink) {
-    let _ = link.call(&[b"RAFT.CLUSTER", b"SEED", local.shared.client_address.as_bytes()]).await;
+    let _ = link
+        .call(&[b"RAFT.CLUSTER", b"SEED", local.shared.identity.client_address.as_bytes()])
+        .await;
 }
 
 /// Fails if merging the views would mix two clusters, or replace a shard that is still running.

@@ -52,7 +52,7 @@ async fn copy(
         let Reply::Bulk(bytes) = reply else { return Ok(known) };
         let (version, page): (i64, Page) =
             shard::decode(&bytes).map_err(|_| link.fail_unexpected())?;
-        if local.shared.bus.leadership().is_none() {
+        if local.shared.shards.bus.leadership().is_none() {
             return Ok(None);
         }
         own.call(&[b"RAFT.SHARD", b"COUNTED", &cluster, &shard::encode(&page)]).await?;

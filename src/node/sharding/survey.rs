@@ -163,7 +163,7 @@ impl Survey {
             Err(format!(
                 "a seed that may own slots ({error}); if it is gone for good, send CONFIG SET \
                  shard-seed-timeout 3 to {}",
-                local.shared.client_address
+                local.shared.identity.client_address
             ))
         })
     }
@@ -193,7 +193,8 @@ async fn ask_all(
         .await;
         addresses.into_iter().zip(answers)
     };
-    let listed = local.shared.bus.options.iter().flat_map(|it| &it.seeds).map(ToString::to_string);
+    let listed =
+        local.shared.shards.bus.options.iter().flat_map(|it| &it.seeds).map(ToString::to_string);
     let is_remote = |seed: &String| leadership.nodes.iter().all(|node| node.address != *seed);
     let mut all: Vec<_> = ask(listed.filter(is_remote).collect()).await.collect();
     if let Some(Record { details, incarnation, .. }) = caller {
@@ -222,11 +223,11 @@ async fn caller(
     own: ClusterId,
     asker: &Asker<'_>,
 ) -> Result<Option<Record>, (ClusterId, String)> {
-    let Some((view, lost)) = local.shared.bus.last_call() else { return Ok(None) };
+    let Some((view, lost)) = local.shared.shards.bus.last_call() else { return Ok(None) };
     if view.shard(asker.name).is_none_or(|it| it.incarnation.cluster != lost) {
         return Ok(None);
     }
-    let options = local.shared.bus.options.iter().filter(|_| asker.recovered.is_none());
+    let options = local.shared.shards.bus.options.iter().filter(|_| asker.recovered.is_none());
     let mut absent = None;
     for name in options.flat_map(|it| &it.initial_shards).filter(|it| *it != asker.name) {
         let Some(record) = view.shard(name) else { return Ok(None) };
@@ -249,7 +250,7 @@ async fn caller(
 /// Whether an address of a lost shard is a seed, or has a new shard.
 async fn is_in_its_place(local: &Local, lost: &Record, own: ClusterId) -> bool {
     let addresses = Vec::from_iter(lost.details.nodes.iter().map(|it| it.address.clone()));
-    let mut listed = local.shared.bus.options.iter().flat_map(|it| &it.seeds);
+    let mut listed = local.shared.shards.bus.options.iter().flat_map(|it| &it.seeds);
     let has_shard = async move |local: &Local, address: &str| {
         let answer = seeds::ask(&mut local.link_to(address), own).await;
         !matches!(answer, Err(_) | Ok(Seed::Own | Seed::Unsharded | Seed::CutOff(_)))

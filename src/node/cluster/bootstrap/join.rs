@@ -15,6 +15,7 @@ use crate::net::resolve::learned;
 use crate::node::shared::Shared;
 use crate::node::shared::contact::refusal::NodeRefusal;
 use crate::node::shared::contact::{self, Credentials, Unreachable};
+use crate::node::shared::identity::Identity;
 use crate::node::shared::mail::{Admission, JoinError, Mailbox, ToRaft};
 use crate::numbers::{MemberId, Millis};
 use crate::sys;
@@ -141,7 +142,7 @@ impl Backoff {
 
 impl Attempt {
     fn new(request: JoinRequest, shared: Arc<Shared>) -> Self {
-        shared.set_join_addresses(&request.addresses);
+        shared.lifecycle.set_join_addresses(&request.addresses);
         Self { request, shared, started: Instant::now(), logged: (log::Level::Info, String::new()) }
     }
 
@@ -169,10 +170,10 @@ impl Attempt {
                         level,
                         "cannot join: another process has the slot name {} ({reason}); not \
                          serving clients, retrying in {} ms",
-                        self.shared.slot,
+                        self.shared.identity.slot,
                         pause.as_millis()
                     );
-                    self.shared.set_join_refusal(&reason);
+                    self.shared.lifecycle.set_join_refusal(&reason);
                     pause
                 }
                 Round::Unreachable if is_once => break Err(JoinError::Unreachable),
@@ -182,12 +183,12 @@ impl Attempt {
                 Round::Refused(_) | Round::Transient | Round::Unreachable => PAUSE,
             };
             if self.request.plan == (JoinPlan::UntilAdmitted { rounds_max: round }) {
-                let reason = self.shared.join_refusal();
+                let reason = self.shared.lifecycle.join_refusal();
                 return Err(JoinError::NotAdmitted { rounds: round, reason });
             }
             thread::sleep(pause);
         };
-        self.shared.set_join_refusal("");
+        self.shared.lifecycle.set_join_refusal("");
         result
     }
 
@@ -196,7 +197,7 @@ impl Attempt {
         let mut round = Round::Unreachable;
         let mut reasons = Vec::new();
         let mut addresses = self.request.addresses.clone();
-        locate(&addresses, &self.shared.seeds, &self.request.credentials);
+        locate(&addresses, &self.shared.identity.seeds, &self.request.credentials);
         // Another address may belong to a node that is gone, and cost a timeout.
         addresses.sort_by_key(|address| learned(address).is_none());
         for address in addresses {
@@ -245,7 +246,7 @@ impl Attempt {
         let line = (level, reasons);
         if self.logged != line {
             log::log!(level, "not admitted yet: {}", line.1);
-            self.shared.set_join_refusal(&line.1);
+            self.shared.lifecycle.set_join_refusal(&line.1);
             self.logged = line;
         }
     }
@@ -265,7 +266,12 @@ impl Attempt {
 
     fn ask(&self, address: &str) -> Answer {
         let JoinRequest { candidate, credentials, .. } = &self.request;
-        match candidate.find_conflict(address, &self.shared.client_address, credentials, TIMEOUT) {
+        match candidate.find_conflict(
+            address,
+            &self.shared.identity.client_address,
+            credentials,
+            TIMEOUT,
+        ) {
             Ok(Some(conflict)) => return Answer::Conflict(conflict),
             // Asking again would only double the wait. Other failures are explained below.
             Err(error @ Unreachable::Silent) => return Answer::Unreachable(error.to_string()),
@@ -274,12 +280,12 @@ impl Attempt {
         let answer = self.apply_at(address);
         let is_leader =
             matches!(answer, Answer::Admitted(_) | Answer::Refused(NodeRefusal::NameInUse { .. }));
-        self.shared.sentinels.note_join_answer(address, is_leader);
+        self.shared.clients.sentinels.note_join_answer(address, is_leader);
         let names_unknown_host = match &answer {
             Answer::Refused(NodeRefusal::Moved(leader)) => is_unlocated(leader),
-            Answer::Admitted(Admission { peers, .. }) => {
-                peers.iter().any(|(_, at)| *at != self.shared.peer_address && is_unlocated(at))
-            }
+            Answer::Admitted(Admission { peers, .. }) => peers
+                .iter()
+                .any(|(_, at)| *at != self.shared.identity.peer_address && is_unlocated(at)),
             _ => false,
         };
         if names_unknown_host {
@@ -289,12 +295,13 @@ impl Attempt {
     }
 
     fn apply_at(&self, address: &str) -> Answer {
-        let Shared { slot, client_address, peer_address, .. } = &*self.shared;
-        let (boot, level) = (format!("{:032x}", self.shared.boot), Level::HIGHEST.to_string());
+        let Identity { slot, client_address, peer_address, .. } = &self.shared.identity;
+        let (boot, level) =
+            (format!("{:032x}", self.shared.identity.boot), Level::HIGHEST.to_string());
         let mut command = vec!["RAFT.NODE", "ADD", "0", client_address];
         command.extend(["SLOT", slot, "BOOT", &boot, "PEER", peer_address]);
         command.extend(["LEVEL", &level]);
-        if self.shared.observer {
+        if self.shared.identity.observer {
             command.push("OBSERVER");
         }
         let credentials = &self.request.credentials;

@@ -11,6 +11,7 @@ use crate::node::overview::Info;
 use crate::node::shared::Shared;
 use crate::node::shared::contact::{self, Credentials};
 use crate::node::shared::mail::LoadFile;
+use crate::node::shared::shards::bus::Bus;
 use crate::raft::FreshNode;
 use crate::shard::SlotSet;
 
@@ -34,8 +35,8 @@ pub(super) struct Offer {
 
 impl Offer {
     /// `file` is what the node found at startup.
-    pub(crate) fn read(path: &str, file: LoadFile, shared: &Shared) -> Self {
-        let mut inventory = inventory(path, &Choice::Newest, shared).summary();
+    pub(crate) fn read(path: &str, file: LoadFile, bus: &Bus) -> Self {
+        let mut inventory = inventory(path, &Choice::Newest, bus).summary();
         if file == LoadFile::Missing && inventory.source != Source::Missing {
             (inventory.source, inventory.files) = (Source::Missing, Vec::new());
             "it was missing when the node started".clone_into(&mut inventory.error);
@@ -53,20 +54,20 @@ impl Offer {
     }
 }
 
-fn inventory(path: &str, choice: &Choice, shared: &Shared) -> Inventory {
+fn inventory(path: &str, choice: &Choice, bus: &Bus) -> Inventory {
     if path.is_empty() {
         return Inventory::default();
     }
     let mut inventory = scan(path.as_ref(), SlotSet::all());
-    if let Some(options) = &shared.bus.options {
+    if let Some(options) = &bus.options {
         inventory = inventory.for_shard(starter(options), options.initial_slots.clone());
     }
     verified(inventory, |it| it.decisive_files(choice))
 }
 
 /// Why only an operator can choose among this node's files. Other obstacles make the load fail.
-pub(super) fn ambiguity(path: &str, shared: &Shared) -> Option<String> {
-    match inventory(path, &Choice::Newest, shared).plan(&Choice::Newest) {
+pub(super) fn ambiguity(path: &str, bus: &Bus) -> Option<String> {
+    match inventory(path, &Choice::Newest, bus).plan(&Choice::Newest) {
         Plan::Wait(
             it @ (Obstacle::Unreadable { file: Some(_), .. }
             | Obstacle::Emptier { .. }
@@ -109,8 +110,8 @@ pub(super) fn accept_request(
     shared: &Shared,
     credentials: &Credentials,
 ) -> Result<bool, &'static str> {
-    let choice = shared.backups.lock().requested.clone();
-    let mut all = vec![("", inventory(path, &choice, shared))];
+    let choice = shared.jobs.backups.lock().requested.clone();
+    let mut all = vec![("", inventory(path, &choice, &shared.shards.bus))];
     for peer in peers.iter().filter(|_| choice == Choice::Newest) {
         match contact::ask(peer, credentials, TIMEOUT, &["INFO", "health"]) {
             Ok(Reply::Bulk(text)) => {
@@ -130,7 +131,7 @@ pub(super) fn accept_request(
         _ if all[0].1.source == Source::Missing => return Err(FILE_MISSING),
         _ => return Err(NOT_THE_NEWEST),
     };
-    let mut known = shared.backups.lock();
+    let mut known = shared.jobs.backups.lock();
     known.choice = choice;
     warnings.into_iter().for_each(|it| known.warn(it));
     Ok(true)

@@ -256,7 +256,7 @@ impl Poller {
     }
 
     fn round(&mut self) -> ToRaft {
-        let own = self.search.shared.fresh_node();
+        let own = self.search.shared.identity.fresh_node();
         let mut listed = self.ask_listed(&own);
         if self.read_offer(&listed) {
             // That may have taken long.
@@ -283,7 +283,7 @@ impl Poller {
         let init_refusal = self.check_init(&mut decision, &answers);
         let waiting = match decision {
             Decision::Found(founders) => {
-                let (id, is_shard) = (random_id(), self.search.shared.bus.options.is_some());
+                let (id, is_shard) = (random_id(), self.search.shared.shards.bus.options.is_some());
                 let cluster = if is_shard { mark_as_shard(id) } else { id };
                 return self.found(cluster, founders, &answers);
             }
@@ -322,7 +322,7 @@ impl Poller {
         founders: Vec<FreshNode>,
         answers: &[(String, Answer)],
     ) -> ToRaft {
-        let seeds = Vec::from_iter(self.search.shared.bus.seeds());
+        let seeds = Vec::from_iter(self.search.shared.shards.bus.seeds());
         if let Some(old) = old_cluster::find_at_seeds(&seeds, &self.search.credentials) {
             return ToRaft::Joined(Err(JoinError::Conflict(old.to_string())));
         }
@@ -339,7 +339,7 @@ impl Poller {
         let is_due = self.offer.is_none()
             && listed.answers.iter().all(|(_, answer)| matches!(answer, Answer::Fresh { .. }));
         if is_due {
-            self.offer = Some(Offer::read(&self.load, file, &self.search.shared));
+            self.offer = Some(Offer::read(&self.load, file, &self.search.shared.shards.bus));
         }
         is_due
     }
@@ -349,7 +349,7 @@ impl Poller {
         if self.search.goal == Goal::Alone(Alone::Founds)
             && !self.is_init_requested
             && matches!(decision, Decision::Found(_))
-            && let Some(why) = restore::ambiguity(&self.load, &self.search.shared)
+            && let Some(why) = restore::ambiguity(&self.load, &self.search.shared.shards.bus)
         {
             log::warn!("not bootstrapping a cluster; 'mayfly status' shows what to run");
             (self.search.goal, *decision) = (Goal::Alone(Alone::Waits), Decision::Wait(why));
@@ -404,7 +404,9 @@ impl Poller {
                 let decision =
                     self.check_clocks(decide_restore(own, answers, *policy, node), answers);
                 if let (Decision::Found(_), Ok((_, warnings))) = (&decision, loader) {
-                    warnings.into_iter().for_each(|it| self.search.shared.backups.lock().warn(it));
+                    warnings
+                        .into_iter()
+                        .for_each(|it| self.search.shared.jobs.backups.lock().warn(it));
                 }
                 decision
             }
@@ -454,7 +456,7 @@ impl Poller {
         let mut listed = ListedAnswers::default();
         let Goal::Listed { others, .. } = &self.search.goal else { return listed };
         listed.files.extend(self.offer.clone().map(|offer| (own.clone(), offer)));
-        locate(others, &self.search.shared.seeds, &self.search.credentials);
+        locate(others, &self.search.shared.identity.seeds, &self.search.credentials);
         let mut others: Vec<_> = others.iter().collect();
         others.sort_by_key(|address| learned(address).is_none());
         for address in others {
@@ -527,7 +529,7 @@ impl Poller {
         // If the address is only a guess, finding no process there proves nothing.
         let mut is_absent = peer.is_named_by_address();
         let mut reasons = Vec::new();
-        for address in peer.client_addresses(self.search.shared.port) {
+        for address in peer.client_addresses(self.search.shared.identity.port) {
             let answer = if may_ask { self.ask(&address) } else { Err(probe(&address)) };
             match answer.map(|(answer, _)| answer) {
                 Ok(answer @ Answer::Member { cluster: theirs, .. }) if theirs == *cluster => {

@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 
 use crate::backup::cold_start::{Inventory, Source};
 use crate::node::shared::Shared;
+use crate::node::shared::shards::sharding::Sharding;
 use crate::node::shared::status::backups::Known;
 use crate::node::shared::status::state::NodeState;
 
@@ -38,13 +39,13 @@ pub(crate) enum Stop {
 }
 
 pub(super) fn wait(shared: &Shared, timeout: Duration, is_urgent: &dyn Fn() -> bool) -> Stop {
-    let is_skipped = || is_urgent() || shared.backups.lock().skips_final;
-    let has_data = matches!(shared.state(), NodeState::Up | NodeState::QuorumLost);
-    if timeout.is_zero() || !has_data || shared.is_ending() || is_skipped() {
+    let is_skipped = || is_urgent() || shared.jobs.backups.lock().skips_final;
+    let has_data = matches!(shared.lifecycle.state(), NodeState::Up | NodeState::QuorumLost);
+    if timeout.is_zero() || !has_data || shared.lifecycle.is_ending() || is_skipped() {
         return Stop::Clean;
     }
     let began = Instant::now();
-    let is_unpolled = || shared.backups.lock().last_poll.is_none();
+    let is_unpolled = || shared.jobs.backups.lock().last_poll.is_none();
     while is_unpolled()
         && expects_schedule(shared)
         && began.elapsed() < FIRST_POLL_TIMEOUT.min(timeout / 4)
@@ -52,8 +53,8 @@ pub(super) fn wait(shared: &Shared, timeout: Duration, is_urgent: &dyn Fn() -> b
     {
         thread::sleep(PAUSE);
     }
-    if shared.backups.lock().schedules().next().is_none() {
-        let Inventory { source, path, files, .. } = shared.backups.lock().inventory();
+    if shared.jobs.backups.lock().schedules().next().is_none() {
+        let Inventory { source, path, files, .. } = shared.jobs.backups.lock().inventory();
         if source == Source::Folder && files.is_empty() {
             log::warn!("{path} has no backup, and no schedule has reached this node to save one");
         }
@@ -67,24 +68,24 @@ pub(super) fn wait(shared: &Shared, timeout: Duration, is_urgent: &dyn Fn() -> b
         "refusing writes, and waiting up to {} s for a final backup (shutdown-backup-timeout)",
         timeout.as_secs()
     );
-    shared.pause.refuse_writes();
+    shared.clients.pause.refuse_writes();
     // A net role notices that at the start of its next pass.
     thread::sleep(PAUSE);
     // Migrations are now aborted. One that is past its handover needs both shards to finish.
     let aborted = Instant::now();
-    while are_slots_moving(shared) && !is_skipped() {
+    while are_slots_moving(&shared.shards.own) && !is_skipped() {
         if aborted.elapsed() > MIGRATION_TIMEOUT.min(timeout / 4) {
             log::warn!("a slot migration has not ended; the final backups may lack its slots");
             break;
         }
         thread::sleep(PAUSE);
     }
-    shared.backups.lock().awaits_final = true;
-    while is_pending(&shared.backups.lock()) && began.elapsed() < timeout && !is_skipped() {
+    shared.jobs.backups.lock().awaits_final = true;
+    while is_pending(&shared.jobs.backups.lock()) && began.elapsed() < timeout && !is_skipped() {
         thread::sleep(PAUSE);
     }
     let (is_skipped, is_expected) = (is_skipped(), expects_schedule(shared));
-    let known = shared.backups.lock();
+    let known = shared.jobs.backups.lock();
     match known.failure() {
         _ if known.has_final => log::info!("the final backup is saved"),
         Some(why) => return fail(&why),
@@ -103,8 +104,8 @@ fn is_pending(known: &Known) -> bool {
 
 /// A cluster inherits that from the backup that it has loaded.
 fn expects_schedule(shared: &Shared) -> bool {
-    let has_slots = shared.sharding.get().is_none_or(|it| !it.served().is_empty());
-    has_slots && shared.backups.lock().history.interval_ms > 0
+    let has_slots = shared.shards.own.get().is_none_or(|it| !it.served().is_empty());
+    has_slots && shared.jobs.backups.lock().history.interval_ms > 0
 }
 
 fn fail(why: &str) -> Stop {
@@ -112,6 +113,6 @@ fn fail(why: &str) -> Stop {
     Stop::WithoutFinalBackup
 }
 
-fn are_slots_moving(shared: &Shared) -> bool {
-    shared.sharding.get().is_some_and(|it| !it.outgoing().is_empty() || it.incoming().is_some())
+fn are_slots_moving(sharding: &Sharding) -> bool {
+    sharding.get().is_some_and(|it| !it.outgoing().is_empty() || it.incoming().is_some())
 }

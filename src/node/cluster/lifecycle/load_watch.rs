@@ -42,7 +42,7 @@ struct LoadWatch {
 
 pub(in crate::node) fn begin(config: &NodeConfig, shared: &Arc<Shared>) -> io::Result<()> {
     if let Start::Listed { others, .. } = &config.start {
-        shared.backups.lock().peers = others.iter().map(ToString::to_string).collect();
+        shared.jobs.backups.lock().peers = others.iter().map(ToString::to_string).collect();
     }
     let Some(path) = config.settings.get("load").filter(|it| !it.is_empty()) else { return Ok(()) };
     let mut files = config.config_file.iter().chain([&config.acl_file]);
@@ -54,7 +54,7 @@ pub(in crate::node) fn begin(config: &NodeConfig, shared: &Arc<Shared>) -> io::R
         saved: Default::default(),
     };
     let pending = Inventory { source: Source::Pending, path, ..Inventory::default() };
-    shared.backups.lock().set_inventory(pending);
+    shared.jobs.backups.lock().set_inventory(pending);
     let run = move || {
         loop {
             thread::sleep(watch.refresh());
@@ -74,19 +74,19 @@ impl LoadWatch {
         let inventory = verified(inventory, |it| it.decisive_files(&Choice::Newest));
         self.publish(&inventory);
         let revived = self.revived_users(&inventory).unwrap_or_default();
-        self.shared.backups.lock().revived_users = revived;
+        self.shared.jobs.backups.lock().revived_users = revived;
         pause
     }
 
     fn publish(&self, inventory: &Inventory) {
         let summary = inventory.summary();
-        self.shared.backups.lock().set_inventory(summary);
+        self.shared.jobs.backups.lock().set_inventory(summary);
     }
 
     fn scan(&self) -> Inventory {
         let inventory = scan(&self.path, SlotSet::all());
-        let Some(options) = self.shared.bus.next_options() else { return inventory };
-        let fallback = match self.shared.sharding.get() {
+        let Some(options) = self.shared.shards.bus.next_options() else { return inventory };
+        let fallback = match self.shared.shards.own.get() {
             // A shard without initial slots can only return to those that it has.
             Some(shard) if options.initial_slots.is_empty() => {
                 shard.view().map.slots_of(shard.name())
@@ -99,8 +99,8 @@ impl LoadWatch {
     fn revived_users(&mut self, inventory: &Inventory) -> Option<Vec<String>> {
         let Plan::Load(load) = inventory.plan(&Choice::Newest) else { return None };
         let file = load.files.first().map(|it| it.0).filter(|it| it.time_ms > 0)?;
-        let current = self.shared.bus.users();
-        if self.shared.state() != NodeState::Up || !current.is_seeded() {
+        let current = self.shared.shards.bus.users();
+        if self.shared.lifecycle.state() != NodeState::Up || !current.is_seeded() {
             return None;
         }
         if self.saved.0 != *file {

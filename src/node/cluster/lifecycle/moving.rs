@@ -9,6 +9,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::config::{HostPort, MovingEndpoint};
 use crate::node::shared::Shared;
+use crate::node::shared::identity::Identity;
 use crate::node::shared::mail::payloads::moving::{Destination, Move};
 use crate::node::shared::mail::{Mailbox, ToNet};
 
@@ -58,10 +59,11 @@ fn destination(
     endpoint: &MovingEndpoint,
     staying: &[String],
 ) -> Option<Destination> {
-    let own = HostPort::parse(&shared.client_address).ok().filter(|_| !staying.is_empty())?;
+    let own =
+        HostPort::parse(&shared.identity.client_address).ok().filter(|_| !staying.is_empty())?;
     let is_local =
         own.host == "localhost" || own.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-    let has_other_shards = shared.sharding.get().is_some_and(|it| it.view().others().count() > 0);
+    let has_other_shards = shared.shards.own.get().is_some_and(|it| it.view().others().count() > 0);
     // A load balancer may lead to another shard, and cluster clients can reach every node.
     let endpoint = match endpoint {
         MovingEndpoint::Fixed(_) | MovingEndpoint::Auto if has_other_shards => {
@@ -79,7 +81,11 @@ fn destination(
             let others = staying.iter().filter_map(|address| HostPort::parse(address).ok());
             // Clients cannot parse an IPv6 address in a notification.
             let others = others.filter(|other| !other.host.contains(':')).collect();
-            Destination::Nodes { others, advertised_port: own.port, local_port: shared.port }
+            Destination::Nodes {
+                others,
+                advertised_port: own.port,
+                local_port: shared.identity.port,
+            }
         }
     })
 }
@@ -87,7 +93,8 @@ fn destination(
 #[test]
 fn by_default_only_a_local_cluster_sends_clients_to_its_nodes() {
     let at = |own: &str, endpoint, staying: &[&str]| {
-        let shared = Shared::new(String::new(), 1, own.into(), String::new(), 9, String::new());
+        let shared =
+            Shared::new(Identity { client_address: own.into(), port: 9, ..Identity::for_test() });
         destination(
             &shared,
             &endpoint,

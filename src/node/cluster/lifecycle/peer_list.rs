@@ -10,6 +10,7 @@ use std::time::SystemTime;
 
 use crate::config::{NodeConfig, Start, options};
 use crate::node::shared::Shared;
+use crate::node::shared::lifecycle::Lifecycle;
 
 pub(crate) struct PeerListWatch {
     shared: Arc<Shared>,
@@ -25,7 +26,7 @@ impl PeerListWatch {
         let is_watched =
             listed(config) > 0 || config.start.bootstraps_alone() || config.shard.is_some();
         let files = files.filter(|_| is_watched).collect();
-        publish(config, &shared);
+        publish(config, &shared.lifecycle);
         let watch = Self { shared, files, modified: None };
         Self { modified: watch.modified(), ..watch }
     }
@@ -38,8 +39,8 @@ impl PeerListWatch {
         }
         match options::reread() {
             Some(config) => {
-                publish(&config, &self.shared);
-                self.shared.bus.set_next_options(config.shard);
+                publish(&config, &self.shared.lifecycle);
+                self.shared.shards.bus.set_next_options(config.shard);
             }
             // The error is not logged, because it may quote a line with a password.
             None => {
@@ -55,9 +56,9 @@ impl PeerListWatch {
     }
 }
 
-fn publish(config: &NodeConfig, shared: &Shared) {
-    shared.voters_configured.store(listed(config), Relaxed);
-    shared.bootstraps_alone.store(config.bootstraps_alone_again(), Relaxed);
+fn publish(config: &NodeConfig, lifecycle: &Lifecycle) {
+    lifecycle.voters_configured.store(listed(config), Relaxed);
+    lifecycle.bootstraps_alone.store(config.bootstraps_alone_again(), Relaxed);
 }
 
 fn listed(config: &NodeConfig) -> usize {

@@ -133,12 +133,13 @@ pub(in crate::node) fn stop(
     let credentials = Credentials::of(&settings);
     let shutdown = Shutdown { raft, credentials, shared: Arc::clone(shared) };
     // A removed shard has no data to protect, and no replacements to wait for.
-    let is_removed = shared.sharding.get().is_some_and(|shard| shard.view().own().is_removed);
-    let is_urgent =
-        || is_removed || signals.is_urgent() || shared.exit.stop_now.load(Ordering::Relaxed);
+    let is_removed = shared.shards.own.get().is_some_and(|shard| shard.view().own().is_removed);
+    let is_urgent = || {
+        is_removed || signals.is_urgent() || shared.lifecycle.exit.stop_now.load(Ordering::Relaxed)
+    };
     let seconds = settings.shared().get("shutdown-backup-timeout").parse().unwrap_or(0);
     let mut deadline = Deadline::new(settings.shutdown_timeout, Duration::from_secs(seconds));
-    shared.backups.lock().is_stopping = true;
+    shared.jobs.backups.lock().is_stopping = true;
     let Turn { must_leave, is_needed } = shutdown.await_turn(&mut deadline, &is_urgent);
     let stop = match is_needed {
         true => final_backup::wait(shared, deadline.backup_timeout, &is_urgent),
@@ -146,8 +147,8 @@ pub(in crate::node) fn stop(
     };
     let time_left = deadline.time_left();
     // A stopping node serves its clients, so one that is busy with `--load` stays in its state.
-    let has_file = shared.importing.is_loading() || shared.importing.has_loaded();
-    if !has_file || shared.state() != NodeState::Joining {
+    let has_file = shared.jobs.importing.is_loading() || shared.jobs.importing.has_loaded();
+    if !has_file || shared.lifecycle.state() != NodeState::Joining {
         shutdown.hand_over();
     }
     let deadline = Instant::now() + settings.moving_timeout.min(time_left);
@@ -198,7 +199,7 @@ impl Shutdown {
 
     /// After SHUTDOWN LEAVE, the others must not expect a replacement at this address.
     fn is_permanent(&self) -> bool {
-        self.shared.exit.stop_leaves.load(Ordering::Relaxed)
+        self.shared.lifecycle.exit.stop_leaves.load(Ordering::Relaxed)
     }
 
     /// Waits until this node may exit, and announces that it will.
@@ -303,11 +304,11 @@ impl Shutdown {
     /// Stops the raft role, and waits until it has transferred leadership.
     fn hand_over(&self) {
         self.raft.send(ToRaft::Stop);
-        wait(HANDOVER_TIMEOUT, &|| match self.shared.state() {
+        wait(HANDOVER_TIMEOUT, &|| match self.shared.lifecycle.state() {
             NodeState::Wrong => !self.shared.raft.leads.load(Ordering::Relaxed),
             state => state == NodeState::Stopped,
         });
-        self.shared.report(NodeEvent::HandoverEnded);
+        self.shared.lifecycle.report(NodeEvent::HandoverEnded);
     }
 
     /// Asks the leader to remove this node from the cluster.
@@ -338,8 +339,7 @@ impl Shutdown {
 
 #[test]
 fn a_busy_core_does_not_count_as_permission_to_exit() {
-    let text = String::new;
-    let shared = Arc::new(Shared::new(text(), 1, text(), text(), 1, text()));
+    let shared = Arc::new(Shared::new(crate::node::shared::identity::Identity::for_test()));
     // Nobody answers.
     let raft = Mailbox::new(flume::unbounded().0, None);
     let shutdown = Shutdown { raft, credentials: Credentials::default(), shared };

@@ -64,7 +64,7 @@ fn report_startup(shared: &Shared, socket: &OsStr) {
     while shared.ping_refusal().is_some() {
         let progress = [
             &shared.raft.snapshot_chunks_read,
-            &shared.importing.transfer.read_bytes,
+            &shared.jobs.importing.transfer.read_bytes,
             &shared.apply.applied_index,
         ]
         .map(|counter| counter.load(Relaxed));
@@ -76,7 +76,7 @@ fn report_startup(shared: &Shared, socket: &OsStr) {
         }
         thread::sleep(POLL_INTERVAL);
     }
-    let is_stopping = matches!(shared.state(), NodeState::Stopping | NodeState::Stopped);
+    let is_stopping = matches!(shared.lifecycle.state(), NodeState::Stopping | NodeState::Stopped);
     if !is_stopping && let Err(error) = notify(socket, READY) {
         log::warn!("cannot notify systemd at {}: {error}", socket.display());
     }
@@ -107,9 +107,8 @@ fn notify(socket: &OsStr, notice: &str) -> io::Result<()> {
 
 #[test]
 fn the_start_timeout_is_extended_only_while_data_arrives() {
-    let text = String::new;
-    let shared = Arc::new(Shared::new(text(), 1, text(), text(), 1, text()));
-    shared.set_state(NodeState::Joining);
+    let shared = Arc::new(Shared::new(crate::node::shared::identity::Identity::for_test()));
+    shared.lifecycle.set_state(NodeState::Joining);
     let name = format!("mayfly-systemd-{:x}", crate::node::shared::random_id());
     let manager = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap();
     manager.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
@@ -121,11 +120,11 @@ fn the_start_timeout_is_extended_only_while_data_arrives() {
     let node = Arc::clone(&shared);
     let report = move || report_startup(&node, OsStr::new(&format!("@{name}")));
     sys::spawn("supervised", report).unwrap();
-    for counter in [&shared.raft.snapshot_chunks_read, &shared.importing.transfer.read_bytes] {
+    for counter in [&shared.raft.snapshot_chunks_read, &shared.jobs.importing.transfer.read_bytes] {
         counter.fetch_add(1, Relaxed);
         assert_eq!(next_notice(), LOADING);
     }
     thread::sleep(EXTENSION_INTERVAL + 2 * POLL_INTERVAL);
-    shared.set_state(NodeState::Up);
+    shared.lifecycle.set_state(NodeState::Up);
     assert_eq!(next_notice(), READY);
 }

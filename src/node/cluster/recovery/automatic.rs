@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering;
 use super::liveness_probe::LivenessProbe;
 use crate::base::limits::PROBE_INTERVAL_MS;
 use crate::config::Tunables;
-use crate::node::shared::Shared;
 use crate::node::shared::contact::Credentials;
+use crate::node::shared::lifecycle::Lifecycle;
 use crate::node::shared::mail::payloads::membership::{ProbeAnswers, ProbeNews, Verdict};
 use crate::node::shared::mail::{Mailbox, ToRaft};
 use crate::numbers::{ClusterId, MemberId, Millis};
@@ -52,13 +52,13 @@ impl AutomaticRecovery {
     pub(crate) fn on_probe(
         &mut self,
         raft: &Raft,
-        shared: &Shared,
+        lifecycle: &Lifecycle,
         news: ProbeNews,
         now_ms: Millis,
     ) -> Option<LogId> {
         let last = match news {
             ProbeNews::Answers(answers) => {
-                self.evaluate(raft, shared, &answers);
+                self.evaluate(raft, lifecycle, &answers);
                 return None;
             }
             ProbeNews::Clear(last) => Some(last),
@@ -69,9 +69,9 @@ impl AutomaticRecovery {
         last
     }
 
-    fn evaluate(&mut self, raft: &Raft, shared: &Shared, answers: &ProbeAnswers) {
+    fn evaluate(&mut self, raft: &Raft, lifecycle: &Lifecycle, answers: &ProbeAnswers) {
         if let Some(id) = answers.recovered.filter(|_| raft.is_quorum_lost()) {
-            return exit_left_behind(shared, id);
+            return exit_left_behind(lifecycle, id);
         }
         match raft.judge(&answers.before, &answers.after) {
             Ok(survivors) => {
@@ -99,14 +99,14 @@ pub(crate) fn give_way(raft: &mut Raft, id: MemberId, last: LogId) -> Result<(),
 
 /// Stops this process, because member `id` has recovered without it. A process never changes its
 /// cluster, but its replacement can join the new one.
-fn exit_left_behind(shared: &Shared, id: MemberId) {
+fn exit_left_behind(lifecycle: &Lifecycle, id: MemberId) {
     log::error!(
         "member {id} has recovered the cluster without this node; exiting, so that this node can \
          be restarted and rejoin"
     );
-    shared.exit.left_behind.store(true, Ordering::Relaxed);
+    lifecycle.exit.left_behind.store(true, Ordering::Relaxed);
     // Nobody needs this node's copy any more.
-    shared.exit.stop_now.store(true, Ordering::Relaxed);
+    lifecycle.exit.stop_now.store(true, Ordering::Relaxed);
     if let Err(error) = crate::node::host::signals::request_stop() {
         log::error!("cannot stop: {error}");
     }

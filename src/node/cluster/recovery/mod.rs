@@ -96,8 +96,8 @@ impl Recovery {
         mailbox: &Mailbox<ToRaft>,
         now_ms: Millis,
     ) {
-        self.quorum.tick(raft, &self.shared);
-        if self.shared.state() != NodeState::QuorumLost {
+        self.quorum.tick(raft, &self.shared.lifecycle);
+        if self.shared.lifecycle.state() != NodeState::QuorumLost {
             self.automatic.clear_obstacle();
         } else if settings.recovers_by_itself && self.in_flight.is_none() {
             self.automatic.probe_if_due(raft, cluster, settings, mailbox, now_ms);
@@ -106,7 +106,7 @@ impl Recovery {
 
     /// The details for INFO while the quorum is lost.
     pub(crate) fn report(&self, raft: &Raft) -> Option<LostQuorum> {
-        (self.shared.state() == NodeState::QuorumLost).then(|| self.quorum.report(raft))
+        (self.shared.lifecycle.state() == NodeState::QuorumLost).then(|| self.quorum.report(raft))
     }
 
     /// Why this node does not recover automatically, for INFO.
@@ -121,7 +121,7 @@ impl Recovery {
         news: ProbeNews,
         now_ms: Millis,
     ) -> Outcome {
-        match self.automatic.on_probe(raft, &self.shared, news, now_ms) {
+        match self.automatic.on_probe(raft, &self.shared.lifecycle, news, now_ms) {
             Some(last) => self.start(raft, Attempt { admin: None, cluster, last }),
             None => Outcome::Nothing,
         }
@@ -236,7 +236,7 @@ impl Recovery {
         // The state of the shard is published before the index.
         let is_behind = self.shared.apply.applied_index.load(Ordering::Acquire) < last.index.0;
         // A log without a level has no batches, and must not get one before its level.
-        raft.announced(LEVELS) > Seq(0) && (is_behind || self.shared.sharding.get().is_some())
+        raft.announced(LEVELS) > Seq(0) && (is_behind || self.shared.shards.own.get().is_some())
     }
 }
 

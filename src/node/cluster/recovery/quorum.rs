@@ -1,7 +1,7 @@
 //! Detects the loss and return of the quorum, and collects what an operator needs to assess a loss.
 
 use crate::base::limits::JOIN_REQUESTS_MAX;
-use crate::node::shared::Shared;
+use crate::node::shared::lifecycle::Lifecycle;
 use crate::node::shared::stats::report::{LostQuorum, LostSlot};
 use crate::node::shared::status::state::{NodeEvent, NodeState};
 use crate::numbers::Boot;
@@ -28,17 +28,17 @@ impl QuorumWatch {
         self.applicants.clear();
     }
 
-    pub(crate) fn tick(&mut self, raft: &Raft, shared: &Shared) {
+    pub(crate) fn tick(&mut self, raft: &Raft, lifecycle: &Lifecycle) {
         if raft.leader_id().is_some() {
             self.forget_applicants();
         }
-        let state = shared.state();
+        let state = lifecycle.state();
         if !raft.is_quorum_lost() {
-            shared.report(match self.was_joining {
+            lifecycle.report(match self.was_joining {
                 true => NodeEvent::RegainedQuorumWhileJoining,
                 false => NodeEvent::RegainedQuorum,
             });
-        } else if shared.report(NodeEvent::LostQuorum) {
+        } else if lifecycle.report(NodeEvent::LostQuorum) {
             self.was_joining = state == NodeState::Joining;
             log::error!(
                 "quorum lost: a majority of the voters is unreachable. Either they are down or \

@@ -128,7 +128,7 @@ fn the_commands_of_missing_types_are_unknown_and_name_the_type() {
 #[test]
 fn inapplicable_commands_reply_truthfully_where_possible() {
     let mut fixture = cluster_mode::node("yes");
-    fixture.shared.started_unix_ms = 1_700_000_000_999;
+    fixture.shared.identity.started_unix_ms = 1_700_000_000_999;
     fixture.check(&[
         ("READONLY", "+OK|"),
         ("READWRITE", "+OK|"),

@@ -221,7 +221,7 @@ fn one_invalid_setting_leaves_all_unchanged() {
         .map(|argument| argument.as_bytes().to_vec());
     assert_eq!(outcome, Outcome::ThroughLog(logged.to_vec()));
     fixture.check(&[("CONFIG GET timeout maxmemory", "*4|$7|timeout|$1|5|$9|maxmemory|$1|0|")]);
-    fixture.shared.set_state(NodeState::Joining);
+    fixture.shared.lifecycle.set_state(NodeState::Joining);
     let refused = "-LOADING No Raft Cluster (joining now)|";
     fixture.check(&[
         ("CONFIG SET timeout 6 maxmemory 1mb", refused),
@@ -325,7 +325,7 @@ fn shutdown_is_graceful_and_never_pretends_to_save() {
         ("SHUTDOWN ABORT NOW", "-ERR syntax error|"),
     ]);
     for state in [NodeState::Stopping, NodeState::Stopped] {
-        fixture.shared.set_state(state);
+        fixture.shared.lifecycle.set_state(state);
         fixture.check(&[("SHUTDOWN ABORT", "-ERR The shutdown cannot be aborted.|")]);
     }
 }
@@ -495,13 +495,13 @@ fn only_a_node_that_has_data_or_is_bootstrapping_replies_pong() {
         (NodeState::Removed, removed),
         (NodeState::Stopping, "+PONG|"),
     ] {
-        fixture.shared.set_state(state);
+        fixture.shared.lifecycle.set_state(state);
         fixture.check(&[("PING", expected)]);
     }
     // An orchestrator may not start the other nodes until this one replies PONG.
     fixture.shared.raft.waits_for_others.store(true, std::sync::atomic::Ordering::Relaxed);
     for state in [NodeState::Uninitialized, NodeState::Joining] {
-        fixture.shared.set_state(state);
+        fixture.shared.lifecycle.set_state(state);
         fixture.check(&[("PING", "+PONG|")]);
     }
 }
@@ -514,7 +514,7 @@ fn resetstat_resets_the_statistics() {
         ("CONFIG RESETSTAT", &reset),
         ("CONFIG RESETSTAT x", "-ERR wrong number of arguments for 'config|resetstat' command|"),
     ]);
-    let clients = &fixture.shared.clients;
+    let clients = &fixture.shared.clients.counters;
     clients.connected.store(3, std::sync::atomic::Ordering::Relaxed);
     clients.rejected.store(4, std::sync::atomic::Ordering::Relaxed);
     clients.reset();

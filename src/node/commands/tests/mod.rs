@@ -25,6 +25,7 @@ use crate::engine::command::{Handler, SessionCommand};
 use crate::engine::state::acl::Acl;
 use crate::net::peer::PeerReport;
 use crate::node::shared::Shared;
+use crate::node::shared::identity::Identity;
 use crate::node::shared::session::{ListenerKind, ReplyMode, Transaction};
 use crate::node::shared::settings::SharedSettings;
 use crate::node::shared::status::state::NodeState;
@@ -45,15 +46,16 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Self {
-        let shared = Shared::new(
-            "one".to_owned(),
-            BOOT,
-            "10.0.0.1:5001".to_owned(),
-            "10.0.0.1:15001".to_owned(),
-            5001,
-            "one core".to_owned(),
-        );
-        shared.set_state(NodeState::Up);
+        let shared = Shared::new(Identity {
+            slot: "one".to_owned(),
+            boot: BOOT,
+            client_address: "10.0.0.1:5001".to_owned(),
+            peer_address: "10.0.0.1:15001".to_owned(),
+            port: 5001,
+            layout: "one core".to_owned(),
+            ..Identity::for_test()
+        });
+        shared.lifecycle.set_state(NodeState::Up);
         let peer = "10.0.0.9:4242".parse().unwrap();
         let local = "10.0.0.1:5001".parse().unwrap();
         Self {

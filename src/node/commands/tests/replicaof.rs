@@ -5,7 +5,7 @@ use super::*;
 #[test]
 fn replicaof_goes_through_the_log() {
     let mut fixture = Fixture::new();
-    fixture.shared.importing.set_members(vec!["10.0.0.2:7001".to_owned()]);
+    fixture.shared.jobs.importing.set_members(vec!["10.0.0.2:7001".to_owned()]);
     fixture.settings.set_all(&[("masteruser", "u"), ("masterauth", "p")]).unwrap();
     let logged = |argv: &[&str]| {
         let argv: Vec<Vec<u8>> = argv.iter().map(|argument| argument.as_bytes().to_vec()).collect();
@@ -24,6 +24,6 @@ fn replicaof_goes_through_the_log() {
         ("REPLICAOF 10.0.0.2 7001", member),
         ("REPLICAOF h", "-ERR wrong number of arguments for 'replicaof' command|"),
     ]);
-    fixture.shared.set_state(NodeState::Uninitialized);
+    fixture.shared.lifecycle.set_state(NodeState::Uninitialized);
     fixture.check(&[("REPLICAOF h 1", "-NOCLUSTER No Raft Cluster|")]);
 }

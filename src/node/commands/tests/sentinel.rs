@@ -168,7 +168,7 @@ fn a_joining_node_reports_no_master_until_it_knows_the_leader() {
         ("SENTINEL SENTINELS mymaster", "*0|"),
     ];
     for state in [NodeState::Joining, NodeState::Uninitialized, NodeState::Removed] {
-        fixture.shared.set_state(state);
+        fixture.shared.lifecycle.set_state(state);
         for (line, expected) in cases {
             assert_eq!(fixture.discover(line, &alone), expected, "{line}, {state:?}");
         }

@@ -45,7 +45,7 @@ fn state() -> Option<Shard> {
 
 fn fixture(state: Option<Shard>) -> Fixture {
     let fixture = node("no");
-    fixture.shared.sharding.publish(state.map(Arc::new));
+    fixture.shared.shards.own.publish(state.map(Arc::new));
     fixture
 }
 
@@ -118,7 +118,7 @@ fn an_incomplete_map_is_not_presented_as_usable() {
     let mut partial = fixture(shard("b", "0-99", &[]));
     assert!(ask(&mut partial, "CLUSTER INFO").starts_with("cluster_state:fail "));
     let (mut empty, mut loading) = (fixture(shard("b", "", &[])), fixture(state()));
-    loading.shared.set_state(NodeState::Joining);
+    loading.shared.lifecycle.set_state(NodeState::Joining);
     for line in ["CLUSTER SLOTS", "CLUSTER SHARDS"] {
         assert!(ask(&mut empty, line).starts_with("-CLUSTERDOWN "));
         assert!(ask(&mut loading, line).starts_with("-LOADING "));

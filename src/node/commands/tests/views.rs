@@ -211,7 +211,7 @@ fn sections_are_separated_by_an_empty_line() {
 fn info_shows_what_the_roles_reported() {
     let mut fixture = Fixture::new();
     fixture.now_ms = 10_000;
-    fixture.shared.clients.connected.store(3, std::sync::atomic::Ordering::Relaxed);
+    fixture.shared.clients.counters.connected.store(3, std::sync::atomic::Ordering::Relaxed);
     let text = fixture.report("INFO all", &leader(), &engine());
     let cases = [
         ("redis_version", "8.8.0"),
@@ -270,7 +270,7 @@ fn info_shows_what_the_roles_reported() {
     for (name, expected) in cases {
         assert_eq!(field(&text, name), expected, "{name}");
     }
-    fixture.shared.set_state(NodeState::Joining);
+    fixture.shared.lifecycle.set_state(NodeState::Joining);
     let text = fixture.report("INFO persistence", &leader(), &engine());
     assert_eq!(field(&text, "loading"), "1");
 }
@@ -323,8 +323,8 @@ fn a_link_shows_its_level_or_its_relay() {
 #[test]
 fn a_process_that_is_not_admitted_says_why() {
     let mut fixture = Fixture::new();
-    fixture.shared.set_state(NodeState::Joining);
-    fixture.shared.set_join_refusal("SLOTALIVE member 3 of this slot is alive");
+    fixture.shared.lifecycle.set_state(NodeState::Joining);
+    fixture.shared.lifecycle.set_join_refusal("SLOTALIVE member 3 of this slot is alive");
     let none = EngineReport::default();
     let text = fixture.report("INFO raft", &RaftReport::default(), &none);
     assert_eq!(field(&text, "raft_state"), "joining");
@@ -346,7 +346,7 @@ fn a_node_whose_promotion_is_joint_is_not_voting_yet() {
 #[test]
 fn a_node_without_a_cluster_says_so() {
     let mut fixture = cluster_mode::node("yes");
-    fixture.shared.set_state(NodeState::Uninitialized);
+    fixture.shared.lifecycle.set_state(NodeState::Uninitialized);
     let raft = RaftReport::default();
     let text = fixture.report("INFO raft", &raft, &EngineReport::default());
     let cases = [
@@ -384,7 +384,7 @@ fn a_node_without_a_cluster_says_so() {
 #[test]
 fn a_survivor_of_a_lost_majority_shows_what_it_knows() {
     let mut fixture = Fixture::new();
-    fixture.shared.set_state(NodeState::QuorumLost);
+    fixture.shared.lifecycle.set_state(NodeState::QuorumLost);
     let slot = |slot: &str, known, asking, is_heard| LostSlot {
         slot: slot.to_owned(),
         known,
@@ -416,7 +416,7 @@ fn a_survivor_of_a_lost_majority_shows_what_it_knows() {
 #[test]
 fn a_listed_node_shows_what_it_waits_for() {
     let mut fixture = Fixture::new();
-    fixture.shared.set_state(NodeState::Joining);
+    fixture.shared.lifecycle.set_state(NodeState::Joining);
     let waiting = Some("no answer from 10.0.0.2:5001".to_owned());
     let text =
         fixture.report("INFO raft", &RaftReport { waiting, ..RaftReport::default() }, &engine());

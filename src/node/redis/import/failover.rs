@@ -135,7 +135,7 @@ struct Search<'a> {
 impl<'a> Search<'a> {
     fn new(proposer: &'a Proposer, settings: &SharedSettings) -> Result<Self, SessionError> {
         let (source, access) = contact(&proposer.import()?, settings)?;
-        let standbys = proposer.shared.importing.lock().standbys.clone();
+        let standbys = proposer.shared.jobs.importing.lock().standbys.clone();
         Ok(Self { proposer, source, access: Access { timeout: HELLO_TIMEOUT, ..access }, standbys })
     }
 

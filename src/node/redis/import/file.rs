@@ -34,10 +34,12 @@ use crate::engine::state::history::Lineage;
 use crate::engine::state::import::{Import, Reached};
 use crate::node::sharding::Local;
 use crate::node::sharding::restore::{Contents, Share};
+use crate::node::shared::Shared;
+use crate::node::shared::lifecycle::Ending;
 use crate::node::shared::mail::ToNet;
+use crate::node::shared::status::importing::Importing;
 use crate::node::shared::status::importing::Loading;
 use crate::node::shared::status::state::NodeState;
-use crate::node::shared::{Ending, Shared};
 use crate::numbers::ClusterId;
 use crate::shard::SlotSet;
 use crate::snapshot::SnapshotError;
@@ -50,14 +52,14 @@ pub(crate) fn begin_restore(local: &Local, cluster: ClusterId, path: &str) {
 }
 
 fn begin(shared: &Arc<Shared>, path: &str, local: Option<(Local, ClusterId)>) {
-    shared.importing.lock().loading = Loading::InProgress;
+    shared.jobs.importing.lock().loading = Loading::InProgress;
     let (own, own_path) = (Arc::clone(shared), path.to_owned());
     let work = move || match run(&own, own_path.as_ref(), local.as_ref()) {
         Ok(()) => {}
-        Err(why) => own.end(Ending::NotLoaded(format!("{own_path}: {why}"))),
+        Err(why) => own.lifecycle.end(Ending::NotLoaded(format!("{own_path}: {why}"))),
     };
     if let Err(error) = sys::spawn("load", work) {
-        shared.end(Ending::NotLoaded(format!("{path}: {error}")));
+        shared.lifecycle.end(Ending::NotLoaded(format!("{path}: {error}")));
     }
 }
 
@@ -82,7 +84,7 @@ impl Plan {
         path: &Path,
         local: Option<&(Local, ClusterId)>,
     ) -> Result<Self, String> {
-        let choice = shared.backups.lock().choice.clone();
+        let choice = shared.jobs.backups.lock().choice.clone();
         if choice == Choice::Empty {
             return Ok(Self::default());
         }
@@ -110,8 +112,8 @@ impl Plan {
                 return Err(format!("{why}. {}, or name a file with --load", why.remedy()));
             }
         };
-        load.warnings().into_iter().for_each(|it| shared.backups.lock().warn(it));
-        let lineage = load.lineage(shared.bus.options.as_ref().map_or("", |it| &it.name));
+        load.warnings().into_iter().for_each(|it| shared.jobs.backups.lock().warn(it));
+        let lineage = load.lineage(shared.shards.bus.options.as_ref().map_or("", |it| &it.name));
         let files = load.files.into_iter().map(|(file, slots)| (path_of(&inventory, file), slots));
         Ok(Self {
             files: files.collect(),
@@ -130,12 +132,12 @@ fn run(
     local: Option<&(Local, ClusterId)>,
 ) -> Result<(), String> {
     let plan = Plan::make(shared, path, local)?;
-    while shared.state() == NodeState::Joining {
+    while shared.lifecycle.state() == NodeState::Joining {
         match attempt(shared, &plan, local.map(|(local, _)| local)) {
             Ok(()) => {
                 log::info!("{} is loaded", path.display());
-                shared.importing.needs_compression.store(false, Ordering::Relaxed);
-                shared.importing.lock().loading = Loading::Done;
+                shared.jobs.importing.needs_compression.store(false, Ordering::Relaxed);
+                shared.jobs.importing.lock().loading = Loading::Done;
                 break;
             }
             // The roles are not running yet, or a proposal was aborted.
@@ -151,11 +153,11 @@ fn attempt(shared: &Arc<Shared>, plan: &Plan, local: Option<&Local>) -> Result<(
         return Err(SessionError::Over);
     }
     // The number of databases is set by a second settings proposal, which must precede the keys.
-    shared.importing.net.get().ok_or(SessionError::Over)?.send(ToNet::OfferSettings);
+    shared.jobs.importing.net.get().ok_or(SessionError::Over)?.send(ToNet::OfferSettings);
     if plan.files.is_empty() {
         return Ok(());
     }
-    change(shared, &[b"FOLLOW", b"file", b"0", b"", b""], Import::is_active)?;
+    change(&shared.jobs.importing, &[b"FOLLOW", b"file", b"0", b"", b""], Import::is_active)?;
     let (mut proposer, _) = Proposer::begin(shared, None)?;
     let mut contents = read_files(&mut proposer, plan, local)?;
     proposer.settle(&mut Idle)?;
@@ -166,15 +168,15 @@ fn attempt(shared: &Arc<Shared>, plan: &Plan, local: Option<&Local>) -> Result<(
     } else if plan.source != Source::Folder
         && let Some(slots) = contents.partial_slots()
     {
-        shared.backups.lock().warn(format!("--load has only {slots} of a sharded cluster"));
+        shared.jobs.backups.lock().warn(format!("--load has only {slots} of a sharded cluster"));
     }
-    change(shared, &[b"STOP"], |import| !import.is_active())
+    change(&shared.jobs.importing, &[b"STOP"], |import| !import.is_active())
 }
 
 /// Eviction begins when the load ends, and would otherwise make room for the last plain values.
 fn finish_compression(shared: &Shared) {
-    let mut is_behind = shared.importing.needs_compression.load(Ordering::Relaxed);
-    while is_behind && shared.state() == NodeState::Joining {
+    let mut is_behind = shared.jobs.importing.needs_compression.load(Ordering::Relaxed);
+    while is_behind && shared.lifecycle.state() == NodeState::Joining {
         thread::sleep(POLL_INTERVAL);
         is_behind = shared.apply.is_compression_behind.load(Ordering::Relaxed);
     }
@@ -187,7 +189,8 @@ fn read_files(
 ) -> Result<Contents, SessionError> {
     let shared = &Arc::clone(&proposer.shared);
     let has_schedule = *source == Source::Folder && files.iter().any(|it| !it.1.is_empty());
-    let mut restorer = local.map(|local| Restorer::new(shared, &local.settings, has_schedule));
+    let mut restorer =
+        local.map(|local| Restorer::new(&shared.clients.users, &local.settings, has_schedule));
     let mut loader = Loader::replacing(proposer, &Scope::EVERYTHING);
     let (mut contents, mut libraries) = (Contents::default(), BTreeSet::new());
     let size = files.iter().map(|(path, _)| path.metadata().map_or(0, |it| it.len())).sum();
@@ -221,7 +224,7 @@ fn read_files(
             }
             error => error,
         })?;
-        origin.omission(path).into_iter().for_each(|why| shared.backups.lock().warn(why));
+        origin.omission(path).into_iter().for_each(|why| shared.jobs.backups.lock().warn(why));
     }
     if !lineage.is_empty() {
         loader
@@ -290,11 +293,10 @@ impl Origin {
 
 /// Proposes a change of the import state and waits until it is applied.
 fn change(
-    shared: &Shared,
+    importing: &Importing,
     arguments: &[&[u8]],
     is_applied: fn(&Import) -> bool,
 ) -> Result<(), SessionError> {
-    let importing = &shared.importing;
     let mut known = importing.lock();
     let aborted = known.aborted;
     tell(importing.net.get().ok_or(SessionError::Over)?, arguments);

@@ -125,7 +125,7 @@ impl Link {
             Ok(0) => Err(lost("the source has closed the connection")),
             Ok(_) => {
                 self.heard = Instant::now();
-                self.shared.importing.transfer.note_io(self.shared.started);
+                self.shared.jobs.importing.transfer.note_io(self.shared.identity.started);
                 Ok(true)
             }
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
@@ -213,12 +213,12 @@ impl Feed for Link {
             filled += count;
             if filled < buffer.len() {
                 self.read_some()?;
-                let position = self.shared.importing.lock().import.position(self.session);
+                let position = self.shared.jobs.importing.lock().import.position(self.session);
                 self.periodic(&position.ok_or(SessionError::Over)?.reached)?;
             }
         }
         self.snapshot_bytes += buffer.len() as u64;
-        let read = &self.shared.importing.transfer.read_bytes;
+        let read = &self.shared.jobs.importing.transfer.read_bytes;
         read.fetch_add(buffer.len() as u64, std::sync::atomic::Ordering::Relaxed);
         Ok(())
     }

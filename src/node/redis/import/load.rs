@@ -102,7 +102,7 @@ pub(crate) fn run(
         SessionError::Lost(format!("expected a snapshot, but the source sent {line}"))
     })?;
     if let End::Length(length) = &end {
-        proposer.shared.importing.transfer.total_bytes.fetch_add(*length, Ordering::Relaxed);
+        proposer.shared.jobs.importing.transfer.total_bytes.fetch_add(*length, Ordering::Relaxed);
     }
     let mut loader = Loader::replacing(proposer, scope);
     loader.read(link, scope, |item, _| scope.check(item))?;

@@ -56,6 +56,7 @@ use self::session::SessionError;
 use crate::engine::state::import::Import;
 use crate::node::shared::Shared;
 use crate::node::shared::settings::SharedSettings;
+use crate::node::shared::status::importing::Importing;
 use crate::node::shared::status::importing::Loading;
 use crate::sys;
 
@@ -97,7 +98,7 @@ impl Backoff {
 /// Publishes an import state that was just applied, and starts the import thread if needed. Returns
 /// whether the source has changed.
 pub(crate) fn adopt(shared: &Arc<Shared>, settings: &Arc<SharedSettings>, import: &Import) -> bool {
-    let importing = &shared.importing;
+    let importing = &shared.jobs.importing;
     let mut known = importing.lock();
     let is_other = known.import.epoch() != import.epoch();
     if is_other || import.progress().is_linked && !known.import.progress().is_linked {
@@ -125,14 +126,14 @@ pub(crate) fn adopt(shared: &Arc<Shared>, settings: &Arc<SharedSettings>, import
 }
 
 /// Sets whether client writes are refused.
-pub(crate) fn note_read_only(shared: &Shared, is_read_only: bool) {
-    shared.importing.refuses_writes.store(is_read_only, Ordering::Relaxed);
+pub(crate) fn note_read_only(importing: &Importing, is_read_only: bool) {
+    importing.refuses_writes.store(is_read_only, Ordering::Relaxed);
 }
 
 /// Runs sessions, one after the other, while this node leads and there is a source.
 fn run_sessions(shared: &Arc<Shared>, settings: &Arc<SharedSettings>) {
     let mut backoff = Backoff::default();
-    let importing = &shared.importing;
+    let importing = &shared.jobs.importing;
     while let Some(epoch) = wait_for_work(shared) {
         backoff.begin();
         let ended = session::run(shared, settings);
@@ -156,7 +157,7 @@ fn run_sessions(shared: &Arc<Shared>, settings: &Arc<SharedSettings>) {
 
 /// Waits until this node leads and has a source. `None` means that the thread should exit.
 fn wait_for_work(shared: &Shared) -> Option<u64> {
-    let importing = &shared.importing;
+    let importing = &shared.jobs.importing;
     let mut known = importing.lock();
     loop {
         if !known.import.is_active() {

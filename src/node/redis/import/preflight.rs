@@ -55,8 +55,8 @@ pub(super) fn check(
     is_divided: bool,
 ) -> Result<(), SessionError> {
     let (apply, mut bytes) = (&proposer.shared.apply, 0u64);
-    let layout = proposer.shared.sharding.get().map_or(Layout::CLUSTER, |it| it.layout());
-    let settings = proposer.shared.importing.lock().settings.clone();
+    let layout = proposer.shared.shards.own.get().map_or(Layout::CLUSTER, |it| it.layout());
+    let settings = proposer.shared.jobs.importing.lock().settings.clone();
     for (address, info) in primaries {
         let count = |(number, line)| (number, part(line, "keys").parse::<u64>().unwrap_or(0));
         let counts: Vec<_> = info.databases().map(count).filter(|it| it.1 > 0).collect();

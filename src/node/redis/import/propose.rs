@@ -132,7 +132,7 @@ impl Proposer {
         shared: &Arc<Shared>,
         upstream: Option<(u64, usize)>,
     ) -> Result<(Self, Import), SessionError> {
-        let net = shared.importing.net.get().ok_or(SessionError::Over)?.clone();
+        let net = shared.jobs.importing.net.get().ok_or(SessionError::Over)?.clone();
         let mut proposer = Self {
             shared: Arc::clone(shared),
             net,
@@ -141,7 +141,7 @@ impl Proposer {
             session: (random_id() as u64 >> 1).max(1),
             number: 0,
             has_proposed: false,
-            aborted: shared.importing.lock().aborted,
+            aborted: shared.jobs.importing.lock().aborted,
             sessions: 1,
             in_flight: VecDeque::new(),
             bytes: 0,
@@ -161,9 +161,9 @@ impl Proposer {
 
     /// How many databases the cluster has.
     pub(crate) fn databases(&self) -> usize {
-        match self.shared.sharding.get() {
+        match self.shared.shards.own.get() {
             Some(shard) if !shard.layout().is_plain() => 1,
-            _ => self.shared.importing.lock().databases,
+            _ => self.shared.jobs.importing.lock().databases,
         }
     }
 
@@ -172,7 +172,7 @@ impl Proposer {
     }
 
     fn attach(&mut self, upstream: Option<(u64, usize)>) -> Result<Import, SessionError> {
-        let importing = &self.shared.importing;
+        let importing = &self.shared.jobs.importing;
         let epoch = importing.lock().import.epoch();
         let more = upstream.iter().flat_map(|it| [it.0.to_string(), it.1.to_string()]);
         let more: Vec<_> = more.collect();
@@ -210,7 +210,7 @@ impl Proposer {
     /// Fails if another session has replaced this one, if one of its units was aborted, or if one
     /// of its commands has failed.
     pub(crate) fn check(&self) -> Result<Position, SessionError> {
-        let known = self.shared.importing.lock();
+        let known = self.shared.jobs.importing.lock();
         if let Some(why) = known.import.divergence() {
             return Err(SessionError::Failed(why));
         }
@@ -220,7 +220,7 @@ impl Proposer {
 
     /// The whole state of the import, unless this session has ended.
     pub(crate) fn import(&self) -> Result<Import, SessionError> {
-        let import = self.shared.importing.state();
+        let import = self.shared.jobs.importing.state();
         self.check().map(|_| import)
     }
 
@@ -279,7 +279,7 @@ impl Proposer {
         let apply = &self.shared.apply;
         let pools = Pools::of(apply.ceiling_bytes.load(Ordering::Relaxed));
         apply.footprint.load(Ordering::Relaxed) as u64 + growth > pools.data_max() + pools.step()
-            && !self.shared.importing.is_loading()
+            && !self.shared.jobs.importing.is_loading()
     }
 
     /// Proposes a unit at once.
@@ -318,7 +318,7 @@ impl Proposer {
             if is_so(self) {
                 return Ok(());
             }
-            let importing = &self.shared.importing;
+            let importing = &self.shared.jobs.importing;
             let known = importing.lock();
             if known.import.position(self.session) == Some(position) {
                 drop(importing.wait(known, POLL_INTERVAL));

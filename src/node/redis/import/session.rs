@@ -54,16 +54,16 @@ pub(crate) fn run(
     settings: &Arc<SharedSettings>,
 ) -> Result<(), SessionError> {
     in_session(shared, None, |proposer, source| {
-        shared.importing.transfer.read_bytes.store(0, Ordering::Relaxed);
-        shared.importing.transfer.total_bytes.store(0, Ordering::Relaxed);
-        if shared.sharding.get().is_some() {
+        shared.jobs.importing.transfer.read_bytes.store(0, Ordering::Relaxed);
+        shared.jobs.importing.transfer.total_bytes.store(0, Ordering::Relaxed);
+        if shared.shards.own.get().is_some() {
             return supervisor::run(proposer, settings);
         }
         let (host, port) = (String::from_utf8_lossy(&source.host).into_owned(), source.port);
         let ended =
             follow(proposer, settings, (source, &HostPort { host, port }), &Scope::EVERYTHING);
         if let Err(SessionError::Lost(why)) = &ended {
-            shared.importing.note_link_error(why.clone());
+            shared.jobs.importing.note_link_error(why.clone());
             failover::follow(proposer, settings);
         }
         ended
@@ -136,7 +136,7 @@ fn follow(
         }
         ["+FULLRESYNC" | "+CONTINUE", replid, ..] if !is_unchecked => {
             // A primary changes its id when it gets its first replica.
-            replid.clone_into(&mut proposer.shared.importing.lock().standbys.replid);
+            replid.clone_into(&mut proposer.shared.jobs.importing.lock().standbys.replid);
         }
         _ => {}
     }
@@ -144,7 +144,7 @@ fn follow(
         ["+FULLRESYNC", replid, offset] => {
             let offset = offset.parse().map_err(|_| unexpected("PSYNC", &reply))?;
             // A shard has checked all of its primaries together.
-            if reached.phase != Phase::Loading && proposer.shared.sharding.get().is_none() {
+            if reached.phase != Phase::Loading && proposer.shared.shards.own.get().is_none() {
                 let (address, access) = supervisor::contact(&proposer.import()?, settings)?;
                 preflight::check(proposer, &access, &[(address, info)], &SlotSet::all(), false)?;
             }
@@ -219,7 +219,7 @@ fn examine(
         && scope.slots.is_none()
         && !has_one_primary(&ask(&[b"CLUSTER", b"NODES"])?, address);
     let is_unchecked = !is_cluster && info.get("role").is_none();
-    let mut known = proposer.shared.importing.lock();
+    let mut known = proposer.shared.jobs.importing.lock();
     known.is_partial = is_partial;
     if !is_unchecked {
         known.standbys = failover::standbys(&info);

@@ -14,7 +14,7 @@ use crate::engine::export::rdb::backup::{
 };
 use crate::engine::export::rdb::file::Item;
 use crate::engine::state::acl::{Acl, DEFAULT_USER, Seed};
-use crate::node::shared::Shared;
+use crate::node::shared::clients::users::OwnUsers;
 use crate::node::shared::settings::SharedSettings;
 use crate::numbers::Millis;
 
@@ -31,9 +31,9 @@ pub(crate) struct Restorer<'a> {
 }
 
 impl<'a> Restorer<'a> {
-    pub(crate) fn new(shared: &Shared, settings: &'a SharedSettings, has_schedule: bool) -> Self {
+    pub(crate) fn new(users: &OwnUsers, settings: &'a SharedSettings, has_schedule: bool) -> Self {
         let all_channels = settings.get(PUBSUB_DEFAULT) == "allchannels";
-        let configured = shared.users.seed(&settings.get("requirepass"), all_channels);
+        let configured = users.seed(&settings.get("requirepass"), all_channels);
         let manifest = Manifest::default();
         Self {
             settings,
@@ -84,7 +84,7 @@ impl<'a> Restorer<'a> {
             }
             MANIFEST => {
                 self.manifest = Manifest::decode(value)?;
-                let needs_compression = &loader.proposer.shared.importing.needs_compression;
+                let needs_compression = &loader.proposer.shared.jobs.importing.needs_compression;
                 needs_compression.fetch_or(self.manifest.saved_bytes > 0, Relaxed);
             }
             _ if self.has_first => {}

@@ -38,7 +38,7 @@ pub(crate) fn run(proposer: &Proposer, settings: &Arc<SharedSettings>) -> Result
     loop {
         for follower in &mut followers {
             match follower.step(proposer, settings) {
-                Err(SessionError::Lost(why)) => proposer.shared.importing.note_link_error(why),
+                Err(SessionError::Lost(why)) => proposer.shared.jobs.importing.note_link_error(why),
                 outcome => outcome?,
             }
         }
@@ -68,9 +68,9 @@ fn divide(
     let topology =
         access.connect(&seed).and_then(|mut node| node.topology()).map_err(|it| it.message);
     let topology = topology.map_err(SessionError::Lost)?;
-    let shard = proposer.shared.sharding.get().ok_or(SessionError::Over)?;
+    let shard = proposer.shared.shards.own.get().ok_or(SessionError::Over)?;
     let own = shard.view().map.slots_of(shard.name());
-    if topology.groups.iter().any(|it| proposer.shared.importing.is_member(&it.primary)) {
+    if topology.groups.iter().any(|it| proposer.shared.jobs.importing.is_member(&it.primary)) {
         return Err(SessionError::Failed(format!("{seed} belongs to this cluster")));
     }
     let origin = |group: &Group| Origin {
@@ -104,7 +104,13 @@ fn divide(
         if !import.upstreams().is_empty() {
             return Ok(import);
         }
-        drop(proposer.shared.importing.wait(proposer.shared.importing.lock(), POLL_INTERVAL));
+        drop(
+            proposer
+                .shared
+                .jobs
+                .importing
+                .wait(proposer.shared.jobs.importing.lock(), POLL_INTERVAL),
+        );
     }
 }
 
@@ -184,7 +190,7 @@ impl Follower {
         let address = HostPort::parse(&primary).map_err(|error| lost(&error))?;
         // All primaries have the same functions, and deleting one twice would fail.
         let has_functions = self.position == 0;
-        let layout = supervisor.shared.sharding.get().ok_or(SessionError::Over)?.layout();
+        let layout = supervisor.shared.shards.own.get().ok_or(SessionError::Over)?.layout();
         let scope = Scope {
             slots: Some(self.slots.clone()),
             has_functions,

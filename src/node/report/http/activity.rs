@@ -45,7 +45,7 @@ impl ClusterActivity {
         let answers = self.survey.answers(&others).await.into_iter();
         self.members = answers.map(|(address, info)| (address, info.unwrap_or_default())).collect();
         let own = as_answer(&[section(&List::ALL, &reports.view())]);
-        self.members.insert(reports.source.shared.client_address.clone(), own);
+        self.members.insert(reports.source.shared.identity.client_address.clone(), own);
         self.asked_at = Some(Instant::now());
     }
 

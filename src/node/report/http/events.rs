@@ -58,7 +58,7 @@ impl Observation {
     pub(crate) fn of(raft: RaftReport, shared: &Shared) -> Self {
         Self {
             raft,
-            state: shared.state(),
+            state: shared.lifecycle.state(),
             level: shared.level(),
             clock_jumps: shared.raft.clock_jumps.load(Relaxed),
             is_short_of_memory: shared.raft.is_short_of_memory.load(Relaxed),

@@ -28,7 +28,7 @@ impl ClusterPrefixes {
         if let Some((_, text)) = self.last.as_ref().filter(|it| it.0.elapsed() < CACHE_AGE_MAX) {
             return text.clone();
         }
-        let own = &reports.source.shared.client_address;
+        let own = &reports.source.shared.identity.client_address;
         let (local, others): (Vec<_>, Vec<_>) =
             self.poll.addresses(sources).into_iter().partition(|address| address == own);
         let mut answers = self.survey.answers(&others).await;

@@ -32,7 +32,9 @@ pub(crate) fn is_alive(source: &Source) -> Result<(), String> {
 pub(crate) async fn is_ready(source: &Source, goal: Ready) -> Result<(), String> {
     let deadline = Instant::now() + TIMEOUT;
     let raft = timeout_at(deadline, source.raft()).await.ok_or("the node is busy")?;
-    if let Some(obstacle) = readiness::obstacle_of_node(goal, source.shared.state(), &raft) {
+    if let Some(obstacle) =
+        readiness::obstacle_of_node(goal, source.shared.lifecycle.state(), &raft)
+    {
         return Err(obstacle);
     }
     // Taking a busy node out of service would only add to the load of the others.

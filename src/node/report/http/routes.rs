@@ -165,7 +165,7 @@ impl Routes {
         if let Some((_, text)) = status.last.as_ref().filter(|it| it.0.elapsed() < CACHE_AGE_MAX) {
             return text.clone();
         }
-        let address = self.source.shared.client_address.clone();
+        let address = self.source.shared.identity.client_address.clone();
         let own = as_answer(&reports.info(SECTIONS).0);
         let cli_options = reports.view().cli_options();
         let overview = Overview::gather_with(&address, own, &mut status.members).await;

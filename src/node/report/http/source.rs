@@ -64,14 +64,14 @@ impl Source {
         let sample = self.sampling().engine.last().clone();
         let EngineSample { report: mut engine, thread_stat } = sample;
         engine.thread_cpu = thread_stat.map(|it| process::cpu_seconds_at(&it)).unwrap_or_default();
-        let users = self.shared.bus.users();
+        let users = self.shared.shards.bus.users();
         let users = if users.is_seeded() { users } else { self.configured_users() };
         Reports { source: self, raft, engine, users, is_fresh }
     }
 
     /// The users from this node's configuration, which apply until it has the cluster's users.
     fn configured_users(&self) -> Arc<Acl> {
-        let seed = self.shared.users.seed(&self.settings.get("requirepass"), false);
+        let seed = self.shared.clients.users.seed(&self.settings.get("requirepass"), false);
         Arc::new(Acl::seed(&seed).expect("invariant: the users of a configuration are checked"))
     }
 }

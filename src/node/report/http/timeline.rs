@@ -39,7 +39,7 @@ impl Totals {
         Self {
             cache: [keyspace.hits, keyspace.misses, keyspace.evicted],
             at_ms: source.clock.now().monotonic_ms,
-            commands: source.shared.clients.commands.load(Relaxed),
+            commands: source.shared.clients.counters.commands.load(Relaxed),
             commits: source.sampling().commits.read(),
             reads: source.sampling().reads.read(),
         }
@@ -74,7 +74,7 @@ pub(crate) async fn record(source: Source) {
         points.drain(..points.len().saturating_sub(POINTS_MAX));
         let raft = source.sampling().raft.last().clone();
         let before = std::mem::replace(&mut latest, Observation::of(raft, &source.shared));
-        let new_events = events::between(&before, &latest, &source.shared.slot);
+        let new_events = events::between(&before, &latest, &source.shared.identity.slot);
         events.extend(new_events.iter().map(|event| format!("{} {event}", totals.at_ms)));
         events.drain(..events.len().saturating_sub(EVENTS_MAX));
         let mut fields = vec![("timeline_points".to_owned(), points.make_contiguous().join(";"))];

@@ -25,11 +25,11 @@ pub(crate) const EVIDENCE: [&str; 7] =
 const FLUSHES_MAX: usize = 32;
 
 pub(crate) fn fields(&Sources { raft, engine, view, .. }: &Sources<'_>) -> Fields {
-    let obstacle = restart_obstacle(raft, view.shared.state());
+    let obstacle = restart_obstacle(raft, view.shared.lifecycle.state());
     let may_restart = obstacle.map_or(Value::Flag(true), |why| format!("no ({why})").into());
     let mut all = fields![
         ("health_version", crate::VERSION),
-        ("health_address", view.shared.client_address.as_str()),
+        ("health_address", view.shared.identity.client_address.as_str()),
         ("health_http_port", view.number("http-port")),
         ("health_memory_needed", memory_needed(engine, view)),
         ("health_may_restart", may_restart),
@@ -37,7 +37,7 @@ pub(crate) fn fields(&Sources { raft, engine, view, .. }: &Sources<'_>) -> Field
         ("health_lag_ms", lag_ms(raft)),
         ("health_slow_members", slow_members(raft)),
         ("health_voters_gone", voters_gone(raft)),
-        ("health_voters_configured", view.shared.voters_configured.load(Relaxed)),
+        ("health_voters_configured", view.shared.lifecycle.voters_configured.load(Relaxed)),
         ("health_cluster_auth", view.settings.get("cluster-auth")),
         ("health_quorum_reads", view.settings.get("raft.quorum-reads")),
     ];
@@ -63,10 +63,10 @@ fn occasional(NodeView { shared, settings, .. }: &NodeView<'_>) -> Fields {
     if !limits.is_empty() {
         all.extend(fields![("health_clients_refused", limits.join(","))]);
     }
-    if shared.bootstraps_alone.load(Relaxed) {
+    if shared.lifecycle.bootstraps_alone.load(Relaxed) {
         all.extend(fields![("health_bootstraps_alone", true)]);
     }
-    if let Some(reason) = &shared.fold_reason {
+    if let Some(reason) = &shared.identity.fold_reason {
         all.extend(fields![("health_folded", reason.as_str())]);
     }
     if let Some(load) = *shared.apply.snapshot_load() {
@@ -84,8 +84,8 @@ fn occasional(NodeView { shared, settings, .. }: &NodeView<'_>) -> Fields {
         ];
         all.push((format!("health_transfer{number}"), record.into()));
     }
-    if shared.state() == NodeState::Joining {
-        all.extend(fields![("health_joins_through", shared.join_addresses().join(" "))]);
+    if shared.lifecycle.state() == NodeState::Joining {
+        all.extend(fields![("health_joins_through", shared.lifecycle.join_addresses().join(" "))]);
         // Its settings may be those of an earlier part of the log.
         return all;
     }
@@ -134,11 +134,11 @@ fn flushes(EngineReport { history, flushes, .. }: &EngineReport, view: &NodeView
 
 /// What this node alone knows about backups and cold starts.
 fn backups(view: &NodeView<'_>) -> Fields {
-    let is_skipping =
-        view.shared.kept_snapshot.lock().is_skipping && view.number("raft.snapshot-interval") > 0;
+    let is_skipping = view.shared.jobs.kept_snapshot.lock().is_skipping
+        && view.number("raft.snapshot-interval") > 0;
     let mut all = fields![("health_on_total_loss", view.settings.get("on-total-loss"))];
-    let known = view.shared.backups.lock();
-    let silence = known.last_poll.unwrap_or(view.shared.started).elapsed();
+    let known = view.shared.jobs.backups.lock();
+    let silence = known.last_poll.unwrap_or(view.shared.identity.started).elapsed();
     let count = |is_local| known.schedules().filter(|it| it.is_local == is_local).count();
     let schedules = fields![("local", count(true)), ("remote", count(false))];
     all.extend(fields![
@@ -163,7 +163,7 @@ fn backups(view: &NodeView<'_>) -> Fields {
 /// The last fields of INFO health: what the health model makes of this node's other fields.
 pub(crate) fn conclusions(sections: &[(&str, Fields)], view: &NodeView<'_>) -> Fields {
     let evidence = as_answer(sections.iter().filter(|(title, _)| EVIDENCE.contains(title)));
-    let overview = Overview::of_node(&view.shared.client_address, evidence);
+    let overview = Overview::of_node(&view.shared.identity.client_address, evidence);
     let overview = overview.with_cli_options(view.cli_options());
     let warnings = overview.warnings();
     let holds = |condition: &&Condition| warnings.iter().any(|it| it.condition == **condition);
@@ -177,7 +177,7 @@ pub(crate) fn conclusions(sections: &[(&str, Fields)], view: &NodeView<'_>) -> F
 
 /// The memory needed for the current data, with a full log and a snapshot in transfer.
 fn memory_needed(engine: &EngineReport, view: &NodeView<'_>) -> Fields {
-    let reach = view.shared.memory.reach(|name| match name {
+    let reach = view.shared.identity.memory.reach(|name| match name {
         // 0 would mean unlimited.
         "maxmemory" => engine.memory.max(1) as u64,
         // Left out, because only clients that send huge values come near this limit.

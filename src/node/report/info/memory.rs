@@ -131,7 +131,7 @@ fn limits(sources: &Sources<'_>) -> Fields {
     let shared = sources.view.shared;
     let Limits { hard: limit, usable, .. } = shared.ledger.limits();
     let planned_bound = shared.apply.planned_bound.load(Relaxed);
-    let reach = shared.memory.reach(|name| sources.view.number(name));
+    let reach = shared.identity.memory.reach(|name| sources.view.number(name));
     fields![
         ("mem_limit", limit.bytes),
         ("mem_limit_source", limit.source.name()),

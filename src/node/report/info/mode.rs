@@ -22,8 +22,8 @@ pub(crate) fn zone(view: &NodeView<'_>) -> Option<String> {
 
 /// Whether this node belongs to a shard. Until it has joined, only its options can tell.
 pub(crate) fn is_shard(&NodeView { shared, .. }: &NodeView<'_>) -> bool {
-    let is_new = matches!(shared.state(), NodeState::Uninitialized | NodeState::Joining);
-    shared.sharding.get().is_some() || is_new && shared.bus.options.is_some()
+    let is_new = matches!(shared.lifecycle.state(), NodeState::Uninitialized | NodeState::Joining);
+    shared.shards.own.get().is_some() || is_new && shared.shards.bus.options.is_some()
 }
 
 /// Whether only database 0 exists, as in Redis Cluster.

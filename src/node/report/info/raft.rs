@@ -60,7 +60,7 @@ fn general(raft: &RaftReport, engine: &EngineReport, view: &NodeView<'_>) -> Fie
     let mut all = fields![
         ("raft_dbid", dbid),
         ("raft_node_id", raft.member.0),
-        ("raft_state", view.shared.state().name()),
+        ("raft_state", view.shared.lifecycle.state().name()),
         ("raft_role", status.map_or("(none)", |status| status.role.name())),
         ("raft_is_voting", status.map_or("-".into(), is_voting)),
         ("raft_voted_for", optional_id(status.and_then(|status| status.voted_for))),
@@ -83,8 +83,8 @@ fn general(raft: &RaftReport, engine: &EngineReport, view: &NodeView<'_>) -> Fie
         ("raft_leader_addr", leader.map_or("", |leader| &leader.client_address)),
         ("raft_quorum_ok", status.is_some_and(|status| has_quorum(status, view))),
         ("raft_is_joint", configuration.is_some_and(|it| it.is_joint())),
-        ("raft_is_observer", view.shared.observer),
-        ("raft_join_refusal", view.shared.join_refusal()),
+        ("raft_is_observer", view.shared.identity.observer),
+        ("raft_join_refusal", view.shared.lifecycle.join_refusal()),
         ("raft_level", view.shared.level().number()),
         ("raft_level_max", Level::HIGHEST.number()),
         ("raft_level_held_by", raft.level_held_by.as_deref().unwrap_or_default()),
@@ -92,8 +92,8 @@ fn general(raft: &RaftReport, engine: &EngineReport, view: &NodeView<'_>) -> Fie
         ("raft_clock_offset_ms", view.shared.raft.clock_offset_ms.load(Relaxed)),
         ("raft_clock_jumps", view.shared.raft.clock_jumps.load(Relaxed)),
     ]);
-    all.extend(readiness(raft, engine, view.shared.state()));
-    all.extend(recovery::fields(raft, view.shared));
+    all.extend(readiness(raft, engine, view.shared.lifecycle.state()));
+    all.extend(recovery::fields(raft, &view.shared.raft));
     all.extend(recovery::quarantine(&engine.quarantine));
     all
 }
@@ -205,7 +205,7 @@ fn log(raft: &RaftReport, engine: &EngineReport) -> Fields {
 }
 
 fn snapshot(raft: &RaftReport, view: &NodeView<'_>) -> Fields {
-    let store = view.shared.kept_snapshot.lock();
+    let store = view.shared.jobs.kept_snapshot.lock();
     let kept = store.complete.as_ref();
     let flushed = kept.iter().flat_map(|kept| {
         let numbers = kept.databases.iter().map(|it| it.number);

@@ -6,13 +6,13 @@ use std::sync::atomic::Ordering;
 use super::value::fields;
 use super::{Fields, Value};
 use crate::engine::state::quarantine::Quarantine;
-use crate::node::shared::Shared;
 use crate::node::shared::stats::report::{LostSlot, RaftReport};
+use crate::node::shared::status::RaftStatus;
 use crate::numbers::Boot;
 
 /// A healthy node reports only the first of these fields.
-pub(crate) fn fields(raft: &RaftReport, shared: &Shared) -> Fields {
-    let survived = shared.raft.survived_losses.load(Ordering::Relaxed);
+pub(crate) fn fields(raft: &RaftReport, status: &RaftStatus) -> Fields {
+    let survived = status.survived_losses.load(Ordering::Relaxed);
     let mut all = fields![("raft_majority_losses_survived", survived)];
     if let Some(waiting) = &raft.waiting {
         all.extend(fields![("raft_waiting_for", waiting.as_str())]);

@@ -78,13 +78,14 @@ fn leader_as_master(master: &Member, commit_index: u64) -> Fields {
 /// `master_link_status:up` and then compare `slave_repl_offset` with the source's offset. The role
 /// stays `master` on all nodes, for clients that look for one.
 fn import_source(view: &NodeView<'_>) -> Fields {
-    let import = view.shared.importing.state();
+    let import = view.shared.jobs.importing.state();
     let Some(source) = import.source() else { return Fields::new() };
     let (reached, progress) = (import.reached(), import.progress());
-    let transfer = &view.shared.importing.transfer;
+    let transfer = &view.shared.jobs.importing.transfer;
     let leads = view.shared.raft.leads.load(Relaxed);
     // Only the leader is connected to the source.
-    let idle = transfer.idle_seconds(view.shared.started).filter(|_| leads && progress.is_linked);
+    let idle =
+        transfer.idle_seconds(view.shared.identity.started).filter(|_| leads && progress.is_linked);
     let is_loading = progress.is_linked && reached.phase == Phase::Loading;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let is_up = progress.is_linked && reached.phase == Phase::Following;
@@ -108,16 +109,16 @@ fn import_source(view: &NodeView<'_>) -> Fields {
         all.extend(fields![("master_link_down_since_seconds", since)]);
     }
     all.extend(fields![
-        ("slave_read_only", u8::from(view.shared.importing.refuses_writes())),
+        ("slave_read_only", u8::from(view.shared.jobs.importing.refuses_writes())),
         ("import_state", import.state()),
         ("import_replid", text(&reached.replid)),
         ("import_commands", progress.commands),
         ("import_errors", progress.errors),
         ("import_last_error", text(&progress.last_error)),
         ("import_failure", text(&progress.failure)),
-        ("import_link_error", view.shared.importing.link_error()),
+        ("import_link_error", view.shared.jobs.importing.link_error()),
     ]);
-    if view.shared.importing.lock().is_partial {
+    if view.shared.jobs.importing.lock().is_partial {
         all.extend(fields![("import_partial", 1)]);
     }
     let upstream = |it: &Upstream| {
@@ -140,5 +141,8 @@ fn import_fence(view: &NodeView<'_>) -> Fields {
             ("min_replicas_max_lag", *lag),
         ]
     };
-    numbered("import_fence", view.shared.importing.lock().import.fence.nodes().iter().map(record))
+    numbered(
+        "import_fence",
+        view.shared.jobs.importing.lock().import.fence.nodes().iter().map(record),
+    )
 }

@@ -21,7 +21,7 @@ static EXECUTABLE: LazyLock<String> =
 
 pub(crate) fn fields(sources: &Sources<'_>) -> Fields {
     let NodeView { shared, settings, unix_ms, .. } = sources.view;
-    let uptime = shared.started.elapsed().as_secs();
+    let uptime = shared.identity.started.elapsed().as_secs();
     fields![
         ("redis_version", mode::redis_version(sources.view)),
         // What Redis reports when it is built outside a Git repository.
@@ -33,11 +33,11 @@ pub(crate) fn fields(sources: &Sources<'_>) -> Fields {
         ("os", process::operating_system()),
         ("arch_bits", usize::BITS),
         ("monotonic_clock", "POSIX clock_gettime"),
-        ("multiplexing_api", shared.interface.name()),
+        ("multiplexing_api", shared.identity.interface.name()),
         ("process_id", std::process::id()),
         ("process_supervised", systemd::name(settings)),
-        ("run_id", run_id(shared.boot)),
-        ("tcp_port", shared.port),
+        ("run_id", run_id(shared.identity.boot)),
+        ("tcp_port", shared.identity.port),
         ("server_time_usec", unix_ms * 1000),
         ("uptime_in_seconds", uptime),
         ("uptime_in_days", uptime / 86_400),
@@ -51,23 +51,23 @@ pub(crate) fn fields(sources: &Sources<'_>) -> Fields {
         // The net roles take the place of Redis's I/O threads.
         ("io_threads_active", 0),
         ("availability_zone", mode::zone(sources.view).unwrap_or_default()),
-        ("slot_name", shared.slot.clone()),
-        ("layout", shared.layout.clone()),
-        ("system_check_failed", shared.findings.len()),
-        ("system_check_findings", shared.findings.join(",")),
+        ("slot_name", shared.identity.slot.clone()),
+        ("layout", shared.identity.layout.clone()),
+        ("system_check_failed", shared.identity.findings.len()),
+        ("system_check_findings", shared.identity.findings.join(",")),
     ]
 }
 
 pub(crate) fn clients(sources: &Sources<'_>) -> Fields {
     let (shared, engine) = (sources.view.shared, sources.engine);
     fields![
-        ("connected_clients", shared.clients.connected.load(Relaxed)),
+        ("connected_clients", shared.clients.counters.connected.load(Relaxed)),
         ("maxclients", sources.view.number("maxclients")),
         ("client_recent_max_input_buffer", sources.totals.buffers.input_max),
         ("client_recent_max_output_buffer", sources.totals.buffers.output_max),
-        ("blocked_clients", shared.clients.blocked.load(Relaxed)),
-        ("tracking_clients", shared.clients.tracking.load(Relaxed)),
-        ("pubsub_clients", shared.clients.subscribed.load(Relaxed)),
+        ("blocked_clients", shared.clients.counters.blocked.load(Relaxed)),
+        ("tracking_clients", shared.clients.counters.tracking.load(Relaxed)),
+        ("pubsub_clients", shared.clients.counters.subscribed.load(Relaxed)),
         // These three are cluster-wide.
         ("watching_clients", engine.watching_clients),
         ("total_watched_keys", engine.watched_keys),
@@ -78,14 +78,17 @@ pub(crate) fn clients(sources: &Sources<'_>) -> Fields {
 /// Only `mayfly backup` saves anything. Clients wait for `loading:0`.
 pub(crate) fn persistence(sources: &Sources<'_>) -> Fields {
     let history = sources.engine.history;
-    let last_save_ms =
-        if history.saves > 0 { history.saved_ms } else { sources.view.shared.started_unix_ms };
-    let is_joining = sources.view.shared.state() == NodeState::Joining;
+    let last_save_ms = if history.saves > 0 {
+        history.saved_ms
+    } else {
+        sources.view.shared.identity.started_unix_ms
+    };
+    let is_joining = sources.view.shared.lifecycle.state() == NodeState::Joining;
     let age_ms = sources.view.unix_ms.saturating_sub(history.saved_ms.max(history.created_ms));
-    let has_slots = sources.view.shared.sharding.get().is_none_or(|it| !it.served().is_empty());
+    let has_slots = sources.view.shared.shards.own.get().is_none_or(|it| !it.served().is_empty());
     let is_overdue =
         history.interval_ms > 0 && has_slots && age_ms > overdue_ms(history.interval_ms);
-    let is_failing = sources.view.shared.backups.lock().failure().is_some();
+    let is_failing = sources.view.shared.jobs.backups.lock().failure().is_some();
     let mut all = fields![
         ("loading", u8::from(is_joining)),
         ("async_loading", 0),

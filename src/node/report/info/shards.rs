@@ -9,8 +9,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::value::fields;
 use super::{Fields, Sources, Value};
 use crate::engine::keyspace::digest_of;
-use crate::node::shared::Shared;
+use crate::node::shared::shards::bus::Bus;
 use crate::node::shared::shards::bus::Restore;
+use crate::node::shared::shards::sharding::Sharding;
 use crate::numbers::Millis;
 use crate::shard::{ByteSet, Dispute, JobId, Outcome, Phase, Record, Shard, SlotSet, Stage};
 
@@ -19,21 +20,21 @@ const NO_SHARDS: &str = "(none)";
 
 pub(crate) fn fields(Sources { view, .. }: &Sources<'_>) -> Fields {
     let shared = view.shared;
-    let option = shared.bus.options.as_ref().map_or("", |options| options.name.as_str());
-    let seeds = Vec::from_iter(shared.bus.seeds()).join(" ");
-    let Some(shard) = shared.sharding.get() else {
+    let option = shared.shards.bus.options.as_ref().map_or("", |options| options.name.as_str());
+    let seeds = Vec::from_iter(shared.shards.bus.seeds()).join(" ");
+    let Some(shard) = shared.shards.own.get() else {
         return match option {
             "" => Fields::new(),
             _ => fields![("shard_option", option), ("shard_seeds", seeds)],
         };
     };
     let id = shard.view().cluster_id().map(|id| format!("{id:032x}"));
-    let (map, problems) = (&shard.view().map, shared.bus.problems());
+    let (map, problems) = (&shard.view().map, shared.shards.bus.problems());
     let mut all = fields![
         ("shard_name", shard.name()),
         ("shard_option", option),
         ("shard_seeds", seeds),
-        ("shard_initial_shards", initial_shards(shared)),
+        ("shard_initial_shards", initial_shards(&shared.shards.bus)),
         ("shard_login", view.settings.login_state()),
         ("shard_machine", machine_id()),
         ("shard_phase", phase(&shard)),
@@ -50,7 +51,7 @@ pub(crate) fn fields(Sources { view, .. }: &Sources<'_>) -> Fields {
     all.extend(databases(&shard, view.settings.databases()));
     all.extend(numbered("shard", shard.view().members().map(|it| known_shard(it, &shard))));
     all.extend(numbered("shard_dispute", shard.disputes().iter().map(dispute)));
-    if let Some(Restore { file, missing }) = shared.bus.restore() {
+    if let Some(Restore { file, missing }) = shared.shards.bus.restore() {
         all.extend(fields![("shard_restore_file", file)]);
         let record = |(owner, keys): (String, u64)| fields![("owner", owner), ("keys", keys)];
         all.extend(numbered("shard_restore_missing", missing.into_iter().map(record)));
@@ -62,8 +63,8 @@ pub(crate) fn fields(Sources { view, .. }: &Sources<'_>) -> Fields {
     let running = running(&shard, now_ms);
     all.extend(fields![("shard_migrations_running", running.len())]);
     all.extend(numbered("shard_migration", running.into_iter()));
-    all.extend(finished(&shard, shared, now_ms));
-    all.extend(traffic(shared));
+    all.extend(finished(&shard, &shared.shards.own, now_ms));
+    all.extend(traffic(&shared.shards.bus));
     all
 }
 
@@ -89,8 +90,8 @@ fn databases(shard: &Shard, count: usize) -> Fields {
 }
 
 /// Empty if the node's initial slots do not come from a list of shards.
-fn initial_shards(shared: &Shared) -> String {
-    let Some(options) = shared.bus.next_options() else { return String::new() };
+fn initial_shards(bus: &Bus) -> String {
+    let Some(options) = bus.next_options() else { return String::new() };
     let has_nothing = options.initial_shards.is_empty() && options.initial_slots.is_empty();
     if has_nothing { NO_SHARDS.to_owned() } else { options.initial_shards.join(",") }
 }
@@ -185,8 +186,8 @@ fn stage_name(stage: Stage) -> &'static str {
     }
 }
 
-fn finished(shard: &Shard, shared: &Shared, now_ms: Millis) -> Fields {
-    let outcomes = &shared.sharding.outcomes;
+fn finished(shard: &Shard, sharding: &Sharding, now_ms: Millis) -> Fields {
+    let outcomes = &sharding.outcomes;
     let mut all = fields![
         ("shard_migrations_succeeded", outcomes.succeeded.load(Relaxed)),
         ("shard_migrations_cancelled", outcomes.cancelled.load(Relaxed)),
@@ -206,7 +207,7 @@ fn finished(shard: &Shard, shared: &Shared, now_ms: Millis) -> Fields {
     all
 }
 
-fn traffic(Shared { bus, .. }: &Shared) -> Fields {
+fn traffic(bus: &Bus) -> Fields {
     fields![
         ("shard_gossip_requests", bus.gossip.requests.load(Relaxed)),
         ("shard_gossip_sent_bytes", bus.gossip.sent_bytes.load(Relaxed)),

@@ -47,7 +47,7 @@ impl Counted {
 
 pub(super) fn fields(sources: &Sources<'_>) -> Fields {
     let shared = sources.view.shared;
-    let (clients, denied) = (&shared.clients, &shared.users.denied);
+    let (clients, denied) = (&shared.clients.counters, &shared.clients.users.denied);
     let engine = sources.engine;
     let defrag = &shared.apply.defrag;
     let defrag_ms = defrag.current_ms.load(Relaxed);

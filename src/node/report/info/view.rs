@@ -25,7 +25,7 @@ impl NodeView<'_> {
 
     /// The options that redis-cli needs for the advertised address, as far as the node knows them.
     pub(crate) fn cli_options(&self) -> Vec<String> {
-        let is_tls = self.number("tls-port") == u64::from(self.shared.port);
+        let is_tls = self.number("tls-port") == u64::from(self.shared.identity.port);
         is_tls.then(|| "--tls".to_owned()).into_iter().collect()
     }
 

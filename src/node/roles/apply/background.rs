@@ -101,7 +101,7 @@ impl Background {
             (MakingOrder::Begin { .. }, _) => {
                 self.interrupt(&mut machine.engine.keyspace);
                 self.snapshot = Some(SnapshotBuilder::begin(machine, outbox, number));
-                machine.engine.keyspace.limit_walk(spare_bytes(&outbox.shared));
+                machine.engine.keyspace.limit_walk(spare_bytes(&outbox.shared.ledger));
             }
             (MakingOrder::Grant { bytes }, Some(snapshot)) => snapshot.granted_bytes = bytes,
             (MakingOrder::End, Some(_)) => self.interrupt(&mut machine.engine.keyspace),
@@ -135,7 +135,7 @@ impl Background {
 
     #[cold]
     fn publish_progress(&mut self, keyspace: &mut Keyspace, shared: &Shared) {
-        let Shared { apply, ledger, sharding, .. } = shared;
+        let (Shared { apply, ledger, .. }, sharding) = (shared, &shared.shards.own);
         let backup = self.replicas.backup(keyspace);
         if self.snapshot.is_some() || backup.is_some() {
             keyspace.renew_walk_limit(ledger.headroom(), spare_bytes_min(ledger));
@@ -172,7 +172,7 @@ impl Background {
             }
             self.replicas.end_snapshot(keyspace, "its snapshot exceeded the copy-on-write limit");
             self.digests.abort(keyspace, outbox);
-            self.periodic.abort(keyspace, &outbox.shared);
+            self.periodic.abort(keyspace, &outbox.shared.jobs.kept_snapshot);
         }
     }
 
@@ -182,8 +182,8 @@ impl Background {
         self.settings.refresh();
         self.replicas.limit = self.settings.client_output_buffer_limit.replica;
         self.replicas.modules = self.settings.replica_modules;
-        self.replicas.spare_bytes = spare_bytes(shared);
-        if shared.state().refusal().is_some() {
+        self.replicas.spare_bytes = spare_bytes(&shared.ledger);
+        if shared.lifecycle.state().refusal().is_some() {
             self.replicas.end_all(&mut engine.keyspace, "this node is not in a cluster");
         }
         self.replicas.turn(engine, shared.ledger.excess(Replication) > 0);
@@ -202,7 +202,7 @@ impl Background {
             self.periodic.interrupt(&mut machine.engine.keyspace);
         }
         let worked = if !is_requested {
-            self.periodic.write_piece(machine, &outbox.shared, spare_bytes(&outbox.shared))
+            self.periodic.write_piece(machine, &outbox.shared, spare_bytes(&outbox.shared.ledger))
         } else if let Some(snapshot) = &mut self.snapshot {
             let progress = snapshot.write_piece(&mut machine.engine, outbox);
             if progress == Some(WriteProgress::Complete) {
@@ -211,13 +211,13 @@ impl Background {
             progress.is_some()
         } else if self.is_turn_of_migration() {
             let worked =
-                self.migration.copy_piece(&mut machine.engine, spare_bytes(&outbox.shared));
+                self.migration.copy_piece(&mut machine.engine, spare_bytes(&outbox.shared.ledger));
             self.migration.turn(&mut machine.engine);
             worked
         } else if self.replicas.is_writing() || self.digests.is_empty() {
             self.replicas.write_piece(&mut machine.engine)
         } else {
-            self.digests.hash_piece(machine, outbox, spare_bytes(&outbox.shared));
+            self.digests.hash_piece(machine, outbox, spare_bytes(&outbox.shared.ledger));
             true
         };
         if worked {
@@ -233,8 +233,8 @@ impl Background {
 
 /// The memory that a job or a replica may take before the next check. The log gives way to it, so
 /// it is never less than a part of the pool.
-fn spare_bytes(shared: &Shared) -> usize {
-    shared.ledger.room(Replication).max(spare_bytes_min(&shared.ledger))
+fn spare_bytes(ledger: &Ledger) -> usize {
+    ledger.room(Replication).max(spare_bytes_min(ledger))
 }
 
 fn spare_bytes_min(ledger: &Ledger) -> usize {

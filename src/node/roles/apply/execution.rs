@@ -21,6 +21,7 @@ use crate::engine::state::script_log::ScriptDenial;
 use crate::engine::state::timing::Notable;
 use crate::engine::{Engine, Quota, Ran};
 use crate::net::ring::Connection;
+use crate::node::memory::Ledger;
 use crate::node::memory::rule::FREE_BYTES;
 use crate::node::memory::{gauge, unchecked_reply_bytes};
 use crate::node::shared::Shared;
@@ -130,11 +131,11 @@ impl<'a> Execution<'a> {
 
     /// Sets the bounds of the next part. Returns the length of the buffer at which it ends.
     #[inline]
-    fn begin_part(&mut self, shared: &Shared) -> usize {
+    fn begin_part(&mut self, ledger: &Ledger) -> usize {
         let unchecked_bytes = unchecked_reply_bytes();
         self.reply.set_bound_after(REPLY_BOUND, unchecked_bytes);
         // The buffer is copied as it grows, and again for the clients.
-        let spare_bytes = shared.ledger.pools().lend_below().saturating_sub(gauge::in_use()) / 4;
+        let spare_bytes = ledger.pools().lend_below().saturating_sub(gauge::in_use()) / 4;
         self.part_bytes = (spare_bytes as usize).max(unchecked_bytes / 2);
         PART_BUFFER_BYTES
     }
@@ -148,7 +149,7 @@ impl<'a> Execution<'a> {
         shared: &Shared,
         read_random: &mut Random,
     ) -> usize {
-        let (buffer_bytes, pressure) = (self.begin_part(shared), &shared.net.pressure);
+        let (buffer_bytes, pressure) = (self.begin_part(&shared.ledger), &shared.net.pressure);
         let output_bytes = pressure.output_bytes() + pressure.granted_bytes.load(Relaxed);
         let (free_bytes, mut forced_bytes) = (SMALL_OUTPUT_BYTES.saturating_sub(output_bytes), 0);
         let bytes_max = pending.reply_bytes_max;

@@ -72,7 +72,7 @@ impl Migration {
     }
 
     pub(crate) fn begin(&mut self, engine: &mut Engine, feed: Feed, outbox: &Outbox) {
-        let clock = outbox.shared.sharding.target_clock();
+        let clock = outbox.shared.shards.own.target_clock();
         self.end(&mut engine.keyspace, None);
         let job = engine.sharding.shard().and_then(|shard| shard.sending());
         let sender = job.map(|job| Sender::new(engine, &job.slots, feed.room).with_clock(clock));

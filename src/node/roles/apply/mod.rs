@@ -167,7 +167,7 @@ impl ApplyRole {
         engine.set_busy_hook(long_script::between_commands);
         let node = Arc::clone(&shared);
         engine.keyspace.set_flush_sink(move |keyspace, database, table| {
-            let table = table.map(|it| (it, node.sharding.get().map(|it| it.saved_slots())));
+            let table = table.map(|it| (it, node.shards.own.get().map(|it| it.saved_slots())));
             node.flushed.add((keyspace, &node.ledger), database, table);
         });
         Self {
@@ -176,7 +176,7 @@ impl ApplyRole {
             has_backlog: false,
             turn_end_nanos: 0,
             work_nanos: 0,
-            responder: Responder::new(nets.len(), shared.boot as u64, &shared.ledger),
+            responder: Responder::new(nets.len(), shared.identity.boot as u64, &shared.ledger),
             lease_check: LeaseCheck::default(),
             background: Background::new(Arc::clone(&settings), &shared),
             loader: SnapshotLoader::Idle,
@@ -185,7 +185,7 @@ impl ApplyRole {
             state_charge: shared.ledger.charge(Pool::State),
             scratch_charge: shared.ledger.charge(Pool::Scratch),
             strays: Strays::default(),
-            eviction: Eviction::new(shared.boot as u64),
+            eviction: Eviction::new(shared.identity.boot as u64),
             compression: Compression::new(&shared.ledger),
             usage: UsageSender::default(),
             hotkeys: Hotkeys::default(),
@@ -223,7 +223,7 @@ impl ApplyRole {
                 true => self.settings.snapshot_interval,
                 false => SnapshotInterval::Never,
             };
-            self.background.periodic.set_now(interval, &self.shared, now.monotonic_ms);
+            self.background.periodic.set_now(interval, &self.shared.lifecycle, now.monotonic_ms);
             let (keyspace, keeps) =
                 (&self.machine.engine.keyspace, interval != SnapshotInterval::Never);
             self.shared.flushed.tick(keyspace, &self.shared.ledger, keeps, now.monotonic_ms);
@@ -315,7 +315,7 @@ impl ApplyRole {
             handled += 1;
             self.on_message(message);
             // The hooks also run outside passes and entries, as for RAFT.DEBUG EXEC.
-            self.shared.long_script.end_batch();
+            self.shared.jobs.long_script.end_batch();
             // The other roles must know at once what can be shed.
             if self.shared.raft.is_short_of_memory.load(Relaxed) {
                 self.charge_engine();
@@ -343,7 +343,7 @@ impl ApplyRole {
     #[inline]
     fn compress(&mut self) -> bool {
         let Self { machine, outbox, responder, compression, gate, .. } = self;
-        compression.is_needed(&machine.engine, &outbox.shared) && {
+        compression.is_needed(&machine.engine, &outbox.shared.jobs.importing) && {
             if std::mem::take(&mut responder.compression_ended) {
                 compression.on_proposal_ended();
             }
@@ -484,7 +484,7 @@ impl ApplyRole {
         let is_complete = self.apply_waiting();
         // A serving node's users must be as recent as its applied index, which shows that it has
         // caught up.
-        if is_complete || self.shared.state().refusal().is_none() {
+        if is_complete || self.shared.lifecycle.state().refusal().is_none() {
             self.outbox.publish_users(&self.machine.engine);
         }
         if is_complete {
@@ -577,7 +577,7 @@ impl ApplyRole {
                 engine.end_timing();
             }
         });
-        shared.long_script.end_batch();
+        shared.jobs.long_script.end_batch();
         self.after_entry(outcome);
         if self.machine.engine.sharding.has_news() {
             self.on_shard_news(entry.term);
@@ -588,7 +588,7 @@ impl ApplyRole {
     fn on_shard_news(&mut self, term: Term) {
         let News { deleted, strays } = self.machine.engine.sharding.take_news();
         if let Some(call) = self.machine.engine.sharding.take_call() {
-            self.shared.bus.set_last_call(call);
+            self.shared.shards.bus.set_last_call(call);
         }
         if self.shared.raft.led_term.load(Relaxed) == term.0 {
             let (shared, settings) = (Arc::clone(&self.shared), Arc::clone(&self.outbox.settings));
@@ -617,7 +617,7 @@ impl ApplyRole {
             self.outbox.forward_published(&mut self.machine.engine, index);
         }
         if let Some(index) = self.machine.engine.subscribers.forwarding.confirmed.take() {
-            self.outbox.shared.bus.backlog.confirm(index);
+            self.outbox.shared.shards.bus.backlog.confirm(index);
         }
         let Self { machine: StateMachine { engine, .. }, outbox, responder, .. } = self;
         // A survey's response confirms the earlier changes to the users, and these may have revoked
@@ -634,7 +634,7 @@ impl ApplyRole {
         }
         if engine.inbox.has_news() {
             if std::mem::take(&mut engine.inbox.has_pause_changed) {
-                outbox.shared.pause.follow(engine.pause);
+                outbox.shared.clients.pause.follow(engine.pause);
             }
             responder.pushes.send_inbox(engine, outbox);
         }
@@ -691,14 +691,14 @@ impl ApplyRole {
         outbox.publish_settings(engine);
         outbox.publish_import(engine);
         outbox.publish_shard(engine);
-        if engine.pause != shared.pause.of_cluster() {
-            shared.pause.follow(engine.pause);
+        if engine.pause != shared.clients.pause.of_cluster() {
+            shared.clients.pause.follow(engine.pause);
         }
         // A skipped entry may have popped an element for a client that is no longer blocked.
         responder.blocked.fail_forgotten(engine, outbox, OUTCOME_UNKNOWN);
         // Skipped entries may have published messages, so subscribers must be disconnected.
         engine.subscribers.lose_all();
-        outbox.shared.bus.backlog.restart(engine.subscribers.forwarding.positions.published);
+        outbox.shared.shards.bus.backlog.restart(engine.subscribers.forwarding.positions.published);
         outbox.nets.iter().for_each(|net| net.send(ToNet::NodeMessagesMissed));
         responder.send_pushes(engine, outbox);
         responder.answer_ready(machine, outbox);

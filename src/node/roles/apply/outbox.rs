@@ -14,9 +14,11 @@ use crate::engine::state::scripts::read_only::ReadOnlyScripts;
 use crate::level::Level;
 use crate::node::redis::import;
 use crate::node::sharding::migration::Duties;
+use crate::node::shared::Shared;
+use crate::node::shared::lifecycle::Ending;
 use crate::node::shared::mail::{ClientHandle, Mailbox, ToNet, ToRaft};
 use crate::node::shared::settings::SharedSettings;
-use crate::node::shared::{Ending, Shared};
+use crate::node::shared::shards::Shards;
 use crate::numbers::{Index, MemberId};
 
 pub(super) struct Outbox {
@@ -77,7 +79,7 @@ impl Outbox {
             && self.password_guard.allows(acl, &self.shared, &self.settings)
         {
             let old = std::mem::replace(&mut self.users, Arc::clone(acl));
-            self.shared.bus.set_users(Arc::clone(acl));
+            self.shared.shards.bus.set_users(Arc::clone(acl));
             self.settings.follow_users(acl, engine.added_passwords());
             if old == self.users {
                 return;
@@ -104,18 +106,18 @@ impl Outbox {
         if let Some(settings) = engine.take_settings_change() {
             self.shared.apply.has_cluster_settings.store(settings.is_founded(), Release);
             self.settings.adopt(settings);
-            self.shared.importing.lock().settings.clone_from(settings);
-            self.shared.bus.set_revision(engine.sharding.revision);
+            self.shared.jobs.importing.lock().settings.clone_from(settings);
+            self.shared.shards.bus.set_revision(engine.sharding.revision);
         }
         if engine.take_history_change() {
-            self.shared.backups.lock().history = engine.history;
+            self.shared.jobs.backups.lock().history = engine.history;
         }
     }
 
     /// Tells the import thread how far it is applied, and the net roles whether clients may write.
     #[cold]
     pub(crate) fn publish_import(&mut self, engine: &mut Engine) {
-        import::note_read_only(&self.shared, engine.keyspace.is_read_only());
+        import::note_read_only(&self.shared.jobs.importing, engine.keyspace.is_read_only());
         if let Some(state) = engine.take_import_change() {
             self.import_started |= import::adopt(&self.shared, &self.settings, state);
         }
@@ -125,29 +127,29 @@ impl Outbox {
     #[cold]
     pub(crate) fn publish_shard(&self, engine: &mut Engine) {
         if engine.take_shard_change() {
-            self.shared.bus.functions.store(engine.scripts.libraries.digest(), Relaxed);
+            self.shared.shards.bus.functions.store(engine.scripts.libraries.digest(), Relaxed);
             let shard = engine.sharding.shard().cloned();
             engine.subscribers.forwarding.covers_all =
                 shard.as_ref().is_some_and(|it| it.layout().is_plain() && it.view().knows_others());
             let view = shard.as_ref().map(|it| it.view()).filter(|it| it.knows_others());
             let nodes = view.map_or(0, |it| it.own().details.nodes.len().max(1));
-            self.shared.bus.publishing_nodes.store(nodes, Relaxed);
-            self.shared.sharding.publish(shard.clone());
+            self.shared.shards.bus.publishing_nodes.store(nodes, Relaxed);
+            self.shared.shards.own.publish(shard.clone());
             self.migrations.iter().for_each(Duties::start_if_needed);
             if let Some(shard) = shard {
                 self.nets.iter().for_each(|net| net.send(ToNet::Shard(Arc::clone(&shard))));
             }
-            self.shared.bus.wake();
+            self.shared.shards.bus.wake();
         }
         let notifies = engine.keyspace.event_classes() != EventClasses::default();
         let is_forwarded = notifies && engine.subscribers.forwarding.covers_all;
-        self.shared.bus.forwards_notifications.store(is_forwarded, Relaxed);
+        self.shared.shards.bus.forwards_notifications.store(is_forwarded, Relaxed);
     }
 
     /// Queues the messages that the entry at `index` has published for the other shards.
     #[cold]
     pub(crate) fn forward_published(&self, engine: &mut Engine, index: Index) {
-        let Shared { bus, ledger, raft, .. } = &*self.shared;
+        let Shared { shards: Shards { bus, .. }, ledger, raft, .. } = &*self.shared;
         let Outgoing { bytes, count, dropped } = engine.subscribers.forwarding.take_outgoing();
         let bytes_max = ledger.pools().shard_backlog();
         engine.subscribers.forwarding.positions.published = index.0;
@@ -169,7 +171,7 @@ impl Outbox {
         log::info!("cluster feature level is {level}; this node supports {}", Level::HIGHEST);
         // No leader should admit such a node. It must not apply entries under unknown rules.
         if let Some(text) = level.refuse_member(Level::HIGHEST) {
-            self.shared.end(Ending::NotAdmitted(text));
+            self.shared.lifecycle.end(Ending::NotAdmitted(text));
         }
         self.shared.apply.set_level(level);
     }
@@ -221,7 +223,7 @@ impl Outbox {
         status.is_freeing.store(keyspace.has_condemned(), Relaxed);
         status.denies_growth.store(keyspace.denies_growth(), Release);
         status.shares_usage.store(keyspace.shares_usage(), Relaxed);
-        self.shared.bus.functions.store(machine.engine.scripts.libraries.digest(), Relaxed);
+        self.shared.shards.bus.functions.store(machine.engine.scripts.libraries.digest(), Relaxed);
         status.footprint.store(keyspace.memory(), Relaxed);
         if machine.engine.import().is_active() {
             let limit = keyspace.ceiling().bytes().unwrap_or(self.shared.ledger.limits().planned);

@@ -8,8 +8,9 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use crate::engine::state::acl::Acl;
 use crate::node::cluster::bootstrap::conflicts::OpenCluster;
+use crate::node::shared::Shared;
+use crate::node::shared::lifecycle::Ending;
 use crate::node::shared::settings::SharedSettings;
-use crate::node::shared::{Ending, Shared};
 use crate::numbers::Index;
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -52,14 +53,14 @@ impl PasswordGuard {
         *self = Self::Off;
         if users.default_user().admits_anyone() {
             *self = Self::Tripped;
-            shared.end(Ending::NotAdmitted(OpenCluster.to_string()));
+            shared.lifecycle.end(Ending::NotAdmitted(OpenCluster.to_string()));
         }
     }
 
     #[inline]
     fn decide(&mut self, users: &Acl, shared: &Shared, settings: &SharedSettings) {
         if *self == Self::Undecided && users.is_seeded() {
-            let has_password = settings.current().requires_password(&shared.users.lines);
+            let has_password = settings.current().requires_password(&shared.clients.users.lines);
             *self = if has_password { Self::Armed } else { Self::Off };
         }
     }

@@ -12,8 +12,11 @@ use crate::config::SnapshotInterval;
 use crate::engine::base::pools::Pool::Replication;
 use crate::engine::export::rdb::facts::Database;
 use crate::engine::keyspace::Keyspace;
+use crate::node::memory::Ledger;
 use crate::node::memory::flushed::unplanned_bytes_max;
 use crate::node::shared::Shared;
+use crate::node::shared::lifecycle::Lifecycle;
+use crate::node::shared::status::kept_snapshot::KeptSnapshot;
 use crate::node::shared::status::kept_snapshot::{Snapshot, Store};
 use crate::numbers::Millis;
 use crate::snapshot::{WriteProgress, Writer};
@@ -47,9 +50,14 @@ pub(super) struct PeriodicSnapshot {
 }
 
 impl PeriodicSnapshot {
-    pub(crate) fn set_now(&mut self, interval: SnapshotInterval, shared: &Shared, now_ms: Millis) {
+    pub(crate) fn set_now(
+        &mut self,
+        interval: SnapshotInterval,
+        lifecycle: &Lifecycle,
+        now_ms: Millis,
+    ) {
         self.now_ms = now_ms;
-        if shared.state().refusal().is_some() {
+        if lifecycle.state().refusal().is_some() {
             self.ended_ms = now_ms;
         }
         let due_ms = match interval {
@@ -77,9 +85,9 @@ impl PeriodicSnapshot {
     }
 
     /// Skips a snapshot whose copy-on-write data does not fit.
-    pub(crate) fn abort(&mut self, keyspace: &mut Keyspace, shared: &Shared) {
+    pub(crate) fn abort(&mut self, keyspace: &mut Keyspace, kept_snapshot: &KeptSnapshot) {
         if self.writer.is_some() {
-            self.end(keyspace, &mut shared.kept_snapshot.lock());
+            self.end(keyspace, &mut kept_snapshot.lock());
         }
     }
 
@@ -94,7 +102,8 @@ impl PeriodicSnapshot {
             return self.begin(machine, shared, spare_bytes);
         };
         let progress = writer.write_some(&mut machine.engine, SNAPSHOT_PIECE_BYTES);
-        let (keyspace, store) = (&mut machine.engine.keyspace, &mut *shared.kept_snapshot.lock());
+        let (keyspace, store) =
+            (&mut machine.engine.keyspace, &mut *shared.jobs.kept_snapshot.lock());
         // The raft role drops the draft if the memory is needed.
         let Some(draft) = &mut store.draft else {
             self.end(keyspace, store);
@@ -106,7 +115,7 @@ impl PeriodicSnapshot {
         }
         let missing = writer.estimated_bytes().saturating_sub(draft.charge.bytes());
         let is_in_use = self.now_ms < store.in_use_until_ms;
-        if store.is_automatic && !is_small(shared, draft.charge.bytes()) {
+        if store.is_automatic && !is_small(&shared.ledger, draft.charge.bytes()) {
             self.end(keyspace, store);
         } else if progress == WriteProgress::Complete && is_in_use {
             store.draft = None;
@@ -117,7 +126,7 @@ impl PeriodicSnapshot {
             store.is_skipping = false;
             (self.is_postponed, self.is_too_large, self.attempts) = (false, false, 0);
             self.end(keyspace, store);
-        } else if !fits(shared, 0) {
+        } else if !fits(&shared.ledger, 0) {
             // A node with room for only one snapshot would otherwise keep its first forever.
             match store.complete.take_if(|old| missing < old.charge.bytes() && !is_in_use) {
                 Some(old) => old.release(),
@@ -128,7 +137,7 @@ impl PeriodicSnapshot {
     }
 
     fn begin(&mut self, machine: &mut StateMachine, shared: &Shared, spare_bytes: usize) -> bool {
-        let (index, store) = (machine.applied_index(), &mut *shared.kept_snapshot.lock());
+        let (index, store) = (machine.applied_index(), &mut *shared.jobs.kept_snapshot.lock());
         store.draft = None;
         if self.now_ms < store.in_use_until_ms {
             return false;
@@ -148,7 +157,7 @@ impl PeriodicSnapshot {
                     loss.place()
                 );
             }
-            _ if store.is_automatic && !is_nearly_free(shared, keyspace.memory()) => {
+            _ if store.is_automatic && !is_nearly_free(&shared.ledger, keyspace.memory()) => {
                 store.complete = None;
                 if !std::mem::replace(&mut self.is_too_large, true) {
                     log::info!(
@@ -158,7 +167,11 @@ impl PeriodicSnapshot {
                 }
             }
             // Data seldom shrinks to less than a quarter in a snapshot.
-            _ if !fits(shared, (keyspace.memory() / 4).saturating_sub(store.complete_bytes())) => {
+            _ if !fits(
+                &shared.ledger,
+                (keyspace.memory() / 4).saturating_sub(store.complete_bytes()),
+            ) =>
+            {
                 store.warn("skipping", index);
             }
             _ => {
@@ -191,16 +204,16 @@ impl PeriodicSnapshot {
     }
 }
 
-fn fits(shared: &Shared, bytes: usize) -> bool {
-    let free = shared.ledger.pools().size(Replication) as usize / FREE_SHARE;
-    shared.ledger.admits(Replication, free + bytes)
+fn fits(ledger: &Ledger, bytes: usize) -> bool {
+    let free = ledger.pools().size(Replication) as usize / FREE_SHARE;
+    ledger.admits(Replication, free + bytes)
 }
 
-fn is_small(shared: &Shared, bytes: usize) -> bool {
-    bytes <= unplanned_bytes_max(&shared.ledger) && bytes <= shared.ledger.unused_maxmemory()
+fn is_small(ledger: &Ledger, bytes: usize) -> bool {
+    bytes <= unplanned_bytes_max(ledger) && bytes <= ledger.unused_maxmemory()
 }
 
 /// A snapshot is seldom larger than its data.
-fn is_nearly_free(shared: &Shared, data_bytes: usize) -> bool {
-    is_small(shared, data_bytes) && shared.ledger.is_plentiful(data_bytes as u64)
+fn is_nearly_free(ledger: &Ledger, data_bytes: usize) -> bool {
+    is_small(ledger, data_bytes) && ledger.is_plentiful(data_bytes as u64)
 }

@@ -105,7 +105,7 @@ fn before_allocation(bytes: usize) {
     with_overseer(|core| {
         let ledger = &core.shared.ledger;
         core.shared.flushed.make_room(ledger, bytes as u64);
-        core.shared.kept_snapshot.make_room(ledger, bytes as u64);
+        core.shared.jobs.kept_snapshot.make_room(ledger, bytes as u64);
         let pools = ledger.pools();
         if ledger.stage_with(bytes as u64) < Stage::Exhausted {
             return;
@@ -135,7 +135,7 @@ impl Reclaimer {
 
     fn check(&mut self, core: &mut Overseer, keyspace: &mut Keyspace, expected_bytes: u64) {
         core.shared.flushed.make_room(&core.shared.ledger, expected_bytes);
-        core.shared.kept_snapshot.make_room(&core.shared.ledger, expected_bytes);
+        core.shared.jobs.kept_snapshot.make_room(&core.shared.ledger, expected_bytes);
         let (pools, in_use) = (core.shared.ledger.pools(), gauge::measure());
         // This starts early, because a cache refuses writes once its memory is exhausted.
         let threshold = pools.shed_above().saturating_sub(expected_bytes.max(pools.step()));

@@ -21,6 +21,7 @@ use crate::node::memory::rule::{Decision, Demand, decide};
 use crate::node::shared::Shared;
 use crate::node::shared::clients::client_pressure::SMALL_OUTPUT_BYTES;
 use crate::node::shared::mail::Queued;
+use crate::node::shared::status::NetStatus;
 use crate::node::shared::status::long_script::{Overseer, with_overseer};
 
 pub(super) const REPLY_BOUND: ReplyBound = ReplyBound::FreeMemory(make_room);
@@ -41,9 +42,9 @@ pub(super) struct ReplyPacer {
 impl ReplyPacer {
     /// Counts the replies of a part. The result must reach the net role together with them.
     #[inline]
-    pub(crate) fn count(&mut self, bytes: usize, shared: &Shared) -> Option<Queued<()>> {
+    pub(crate) fn count(&mut self, bytes: usize, net: &NetStatus) -> Option<Queued<()>> {
         self.uncounted_bytes += bytes;
-        let undelivered = &shared.net.pressure.undelivered_bytes;
+        let undelivered = &net.pressure.undelivered_bytes;
         (self.uncounted_bytes >= SMALL_OUTPUT_BYTES)
             .then(|| Queued::new((), std::mem::take(&mut self.uncounted_bytes), undelivered))
     }

@@ -271,7 +271,7 @@ impl Responder {
             outbox.nets[net].send(ToNet::Replies(execution.take_replies(part)));
         };
         // Before the replies, or a client could be refused because of its own finished request.
-        outbox.shared.long_script.end_batch();
+        outbox.shared.jobs.long_script.end_batch();
         execution.engine.witness.end();
         pass.undelivered = undelivered;
         if !execution.parked.is_empty() {
@@ -319,7 +319,7 @@ impl Responder {
             outbox.publish_shard(engine);
         }
         self.pacer.count_forced(forced_bytes);
-        self.pacer.count(reply.written(), &outbox.shared)
+        self.pacer.count(reply.written(), &outbox.shared.net)
     }
 }
 

@@ -95,7 +95,7 @@ impl Core {
         if longest_ms < TICK_MS {
             self.ring.wake_within(Duration::from_millis(longest_ms))?;
         } else if self.schedule.is_idle()
-            && self.shared.state() == NodeState::Up
+            && self.shared.lifecycle.state() == NodeState::Up
             && !self.net.as_ref().is_some_and(NetRole::has_waiting_clients)
         {
             return self.sleep_while_idle();
@@ -217,7 +217,7 @@ impl Core {
     /// Closes the listeners during shutdown to free the ports immediately. After the process exits,
     /// the kernel can take a while to tear down a ring and its sockets.
     fn stop_listening_if_stopping(&mut self) {
-        if matches!(self.shared.state(), NodeState::Stopped | NodeState::Wrong) {
+        if matches!(self.shared.lifecycle.state(), NodeState::Stopped | NodeState::Wrong) {
             let clients = self.client_listeners.drain(..).chain(self.sentinel_listeners.drain(..));
             let listeners = clients.chain(self.peer_listeners.drain(..));
             for listener in listeners {
@@ -316,7 +316,7 @@ impl Owners<'_> {
     fn on_refused(&mut self, connection: Connection, failure: &Failure) {
         self.shared.refusals.log(failure, self.now.monotonic_ms);
         if failure.port.is_some() {
-            self.shared.clients.rejected.fetch_add(1, Ordering::Relaxed);
+            self.shared.clients.counters.rejected.fetch_add(1, Ordering::Relaxed);
         }
         if let Some(raft) = self.raft {
             raft.on_peer_unproven(connection, failure);

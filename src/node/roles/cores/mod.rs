@@ -9,6 +9,7 @@ mod wiring;
 
 use std::sync::Arc;
 use std::thread;
+use std::time::Instant;
 
 use self::wiring::{Channels, Wiring, assemble};
 use crate::base::limits::{CORE_STACK_BYTES, RING_DEPTH};
@@ -22,8 +23,9 @@ use crate::node::host::clock::Clock;
 use crate::node::host::cpu;
 use crate::node::host::placement::{CorePlan, FoldReason, Layout};
 use crate::node::host::tasks::pin_with_glommio;
-use crate::node::memory::Memory;
+use crate::node::memory::{Limits, Memory};
 use crate::node::shared::clients::users::OwnUsers;
+use crate::node::shared::identity::{Identity, unix_ms};
 use crate::node::shared::settings::SharedSettings;
 use crate::node::shared::status::state::NodeEvent;
 use crate::node::shared::{Shared, random_id};
@@ -50,27 +52,31 @@ impl Plan {
         findings: Vec<&'static str>,
         may_succeed: bool,
     ) -> Self {
-        let may_succeed = may_succeed || is_restarted();
-        let shared = Shared::new(
-            config.slot_name.clone(),
-            random_id(),
-            config.client_address.clone(),
-            config.peer_address.clone(),
-            config.port,
-            layout.to_string(),
-        );
-        let users = OwnUsers::new(config.users.clone(), config.acl_file.clone());
-        let shared = shared.observing(config.observer).with_users(users).through(interface);
-        let shared = shared.with_seeds(config.seeds.iter().map(ToString::to_string).collect());
-        let memory = Memory::find(&config.settings, &layout);
-        let mut shared = shared.succeeding(may_succeed).on_machine(findings, memory);
-        let reason = layout.fold_reason(&cpu::topology(), &config.placement);
-        shared.fold_reason =
-            reason.filter(|it| *it != FoldReason::FewCpus).map(|it| it.to_string());
-        shared.bus.options.clone_from(&config.shard);
+        let fold_reason = layout.fold_reason(&cpu::topology(), &config.placement);
+        let fold_reason = fold_reason.filter(|it| *it != FoldReason::FewCpus);
+        let mut shared = Shared::new(Identity {
+            slot: config.slot_name.clone(),
+            boot: random_id(),
+            observer: config.observer,
+            may_succeed: may_succeed || is_restarted(),
+            client_address: config.client_address.clone(),
+            peer_address: config.peer_address.clone(),
+            port: config.port,
+            seeds: config.seeds.iter().map(ToString::to_string).collect(),
+            layout: layout.to_string(),
+            fold_reason: fold_reason.map(|it| it.to_string()),
+            interface,
+            findings,
+            started: Instant::now(),
+            started_unix_ms: unix_ms(),
+            memory: Memory::find(&config.settings, &layout),
+        });
+        shared.ledger.set_limits(Limits::of(shared.identity.memory.limit));
+        shared.clients.users = OwnUsers::new(config.users.clone(), config.acl_file.clone());
+        shared.shards.bus.options.clone_from(&config.shard);
         // Clients may connect before the raft role has started looking for a cluster.
         if !matches!(config.start, Start::Uninitialised) {
-            shared.report(NodeEvent::Joins);
+            shared.lifecycle.report(NodeEvent::Joins);
         }
         Self {
             shared: Arc::new(shared),
@@ -128,7 +134,7 @@ impl Cores {
 /// memory, which the cores' rings must be able to spare.
 fn pin(cpu: usize, plan: &Plan) -> std::io::Result<()> {
     let needed = AMPLE_LOCKED_BYTES * plan.layout.cores.len() as u64;
-    let is_pinned = plan.shared.interface == Interface::Uring
+    let is_pinned = plan.shared.identity.interface == Interface::Uring
         && sys::limit(sys::Resource::Memlock).is_ok_and(|limit| limit.soft >= needed)
         && pin_with_glommio(cpu);
     if is_pinned { Ok(()) } else { sys::run_on(&[cpu]) }
@@ -138,7 +144,7 @@ fn pin(cpu: usize, plan: &Plan) -> std::io::Result<()> {
 fn start_core(number: usize, core: CorePlan, plan: Plan) -> Result<Starting, NodeError> {
     let (doorbell_sender, doorbell) = flume::bounded(1);
     let (wiring, wiring_receiver) = flume::bounded(1);
-    let interface = plan.shared.interface;
+    let interface = plan.shared.identity.interface;
     let body = move || {
         if let Some(cpu) = core.cpu
             && let Err(error) = pin(cpu, &plan)

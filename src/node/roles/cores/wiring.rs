@@ -161,7 +161,7 @@ pub(super) fn assemble(
         )
     });
     let apply = core.roles.apply.then(|| {
-        shared.importing.set_net(channels.mailboxes(None).nets.swap_remove(0));
+        shared.jobs.importing.set_net(channels.mailboxes(None).nets.swap_remove(0));
         let inbox = channels.apply.receiver.clone();
         let mut role = ApplyRole::new(inbox, to_nets, to_raft, Arc::clone(&shared), settings);
         role.set_own_mailbox(channels.mailboxes(None).apply);

@@ -49,7 +49,7 @@ impl Env {
     /// Whether the node is in a state in which it serves data commands.
     #[inline]
     pub(crate) fn is_serving(&self) -> bool {
-        self.shared.state().refusal().is_none()
+        self.shared.lifecycle.state().refusal().is_none()
     }
 
     /// Whether its copy of the replicated state may be outdated by more than a moment.
@@ -103,7 +103,7 @@ impl Env {
     /// Adds to `total_net_output_bytes`.
     #[inline]
     pub(crate) fn count_output(&self, bytes: usize) {
-        self.shared.clients.output_bytes.fetch_add(bytes as u64, Relaxed);
+        self.shared.clients.counters.output_bytes.fetch_add(bytes as u64, Relaxed);
     }
 
     #[inline]

@@ -21,6 +21,7 @@ use super::client::waits::Hold;
 use super::upstream::protocol::Mode;
 
 use super::*;
+use crate::node::shared::identity::Identity;
 
 pub(super) struct Fixture {
     pub(crate) role: NetRole,
@@ -47,9 +48,15 @@ impl Fixture {
         let (raft, to_raft) = flume::unbounded();
         let (apply, to_apply) = flume::unbounded();
         let text = |text: &str| text.to_owned();
-        let mut shared = Shared::new(text("a"), 1, text("a:1"), text("a:2"), 1, text("folded"));
+        let mut shared = Shared::new(Identity {
+            slot: text("a"),
+            client_address: text("a:1"),
+            peer_address: text("a:2"),
+            layout: text("folded"),
+            ..Identity::for_test()
+        });
         shared.ledger = ledger;
-        shared.set_state(NodeState::Up);
+        shared.lifecycle.set_state(NodeState::Up);
         shared.apply.set_level(Level::HIGHEST);
         let mailboxes = Mailboxes {
             raft: Mailbox::new(raft, None),
@@ -187,7 +194,7 @@ fn more_clients_are_disconnected_within_a_turn_only_if_the_process_keeps_growing
     for (in_use_mb, evicted) in [(220, 0), (236, 3), (236, 3), (239, 7)] {
         IN_USE_MB.store(in_use_mb, Relaxed);
         role.memory().check(ring);
-        assert_eq!(role.env.shared.clients.evicted.load(Relaxed), evicted, "{in_use_mb}");
+        assert_eq!(role.env.shared.clients.counters.evicted.load(Relaxed), evicted, "{in_use_mb}");
     }
 }
 
@@ -269,7 +276,7 @@ fn refusals_behind_an_unanswered_command_are_bounded() {
     settings.set("uncommitted-bytes-max", "1mb").unwrap();
     let mut fixture = Fixture::with(settings);
     fixture.receive(&set(1));
-    fixture.role.env.shared.long_script.set_stall(Stall::Local, true);
+    fixture.role.env.shared.jobs.long_script.set_stall(Stall::Local, true);
     for _ in 0..50 {
         fixture.receive(&b"INCR n\r\n".repeat(1000));
         fixture.role.turn(&mut fixture.ring);

@@ -29,11 +29,11 @@ impl RaftRole {
             AdminCommand::Admit(applicant, _) if self.must_stay_alone() => {
                 self.refuse_applicant(admin, &applicant.client_address);
             }
-            AdminCommand::Admit(..) if self.shared.importing.is_loading() => {
+            AdminCommand::Admit(..) if self.shared.jobs.importing.is_loading() => {
                 self.answers.error(admin, "LOADING the first node is reading the file of --load");
             }
             AdminCommand::ResetStats => {
-                self.shared.clients.reset();
+                self.shared.clients.counters.reset();
                 self.shared.observed.reset_counts();
                 self.apply.send(ToApply::ResetStats);
                 self.answers.ok(admin);
@@ -62,7 +62,7 @@ impl RaftRole {
 
     fn on_member_admin(&mut self, ring: &mut Ring, admin: Admin, command: AdminCommand) {
         let Some(member) = &mut self.member else {
-            let refusal = self.shared.state().refusal();
+            let refusal = self.shared.lifecycle.state().refusal();
             return self.answers.error(admin, refusal.unwrap_or("NOCLUSTER No Raft Cluster"));
         };
         if let Some(forwarded) = Forwarded::of(&member.raft, &command) {
@@ -85,7 +85,7 @@ impl RaftRole {
                 self.reply(admin, result);
             }
             AdminCommand::Compact => {
-                member.compact_through(applied_index(&self.shared));
+                member.compact_through(applied_index(&self.shared.apply));
                 self.answers.ok(admin);
             }
             AdminCommand::Digest => self.apply.send(ToApply::Digest { client, protocol }),
@@ -138,7 +138,7 @@ impl RaftRole {
 
     /// RAFT.CLUSTER STATE.
     fn reply_with_state(&self, admin: Admin) {
-        let own = self.shared.fresh_node();
+        let own = self.shared.identity.fresh_node();
         let (cluster, nodes) = match (&self.member, self.bootstrap.last_round()) {
             (Some(member), _) => (Some(member.cluster()), member.raft.founders()),
             (None, Some(round)) => (None, round.seen.clone()),

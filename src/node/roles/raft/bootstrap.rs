@@ -18,12 +18,13 @@ use crate::node::cluster::bootstrap::{Decision, Event, Startup};
 use crate::node::cluster::lifecycle::restart::members_to_join;
 use crate::node::redis::import;
 use crate::node::sharding::Local;
+use crate::node::shared::Shared;
 use crate::node::shared::contact::Credentials;
 use crate::node::shared::contact::alone;
+use crate::node::shared::lifecycle::Ending;
 use crate::node::shared::mail::Admission;
 use crate::node::shared::mail::admin::{Admin, Awaited};
 use crate::node::shared::status::state::NodeState;
-use crate::node::shared::{Ending, Shared};
 use crate::numbers::{ClusterId, Index, MemberId, Millis};
 use crate::raft::Raft;
 use crate::raft::types::Member;
@@ -99,15 +100,16 @@ impl RaftRole {
     pub(in crate::node) fn carry_out(&mut self, decision: Decision) {
         // All nodes of a cluster have the same password, so this node's own is used.
         let credentials = || Credentials::of(&self.live);
-        let candidate = || Candidate::new(&self.live.shared().current(), &self.shared.users.lines);
+        let candidate =
+            || Candidate::new(&self.live.shared().current(), &self.shared.clients.users.lines);
         match decision {
             Decision::Publish { event, waits_for_others } => {
                 self.shared.raft.waits_for_others.store(waits_for_others, Ordering::Relaxed);
-                self.shared.report(event);
+                self.shared.lifecycle.report(event);
             }
             Decision::Search { goal, news } => {
                 let is_hurried = self.live.shared().get("init-now") == "yes";
-                let is_patient = self.shared.may_succeed && !is_hurried;
+                let is_patient = self.shared.identity.may_succeed && !is_hurried;
                 let redial_ms = if is_patient { REDIAL_MS_MAX } else { REDIAL_MS_USUAL };
                 let search = Search {
                     goal,
@@ -143,12 +145,12 @@ impl RaftRole {
                 let now = self.timekeeper.corrected(self.now);
                 let raft = Raft::found(self.settings.raft.clone(), cluster, id, &nodes, now);
                 self.member = Some(self.new_member(cluster, id, raft));
-                self.shard_watch.on_member(cluster, false, &self.shared);
+                self.shard_watch.on_member(cluster, false, &self.shared.shards.bus);
                 log::info!(
                     "bootstrapped the new, empty cluster {cluster:032x} as member {id} of {}",
                     nodes.len()
                 );
-                if self.shared.may_succeed {
+                if self.shared.identity.may_succeed {
                     log::warn!(
                         "the new cluster is empty, but this node's ports were in use recently; if \
                          all nodes of a cluster have restarted, its data is lost"
@@ -156,7 +158,9 @@ impl RaftRole {
                 }
             }
             Decision::Enter(admission) => self.enter(admission),
-            Decision::Exit(error) => self.shared.end(Ending::NotAdmitted(error.to_string())),
+            Decision::Exit(error) => {
+                self.shared.lifecycle.end(Ending::NotAdmitted(error.to_string()))
+            }
         }
     }
 
@@ -172,16 +176,16 @@ impl RaftRole {
         for (peer, address) in &peers {
             member.links.introduce(*peer, address);
         }
-        self.shard_watch.on_member(cluster, false, &self.shared);
+        self.shard_watch.on_member(cluster, false, &self.shared.shards.bus);
         log::info!("admitted to cluster {cluster:032x} as member {id}");
-        if self.shared.bootstraps_alone.load(Ordering::Relaxed) {
+        if self.shared.lifecycle.bootstraps_alone.load(Ordering::Relaxed) {
             log::warn!("{}", alone::warning());
         }
     }
 
     /// Whether this node [admits no members](alone::admits_nobody).
     pub(super) fn must_stay_alone(&self) -> bool {
-        self.shared.bootstraps_alone.load(Ordering::Relaxed)
+        self.shared.lifecycle.bootstraps_alone.load(Ordering::Relaxed)
             && self.member.as_ref().is_some_and(|MemberState { raft, .. }| {
                 alone::admits_nobody(raft.id(), raft.configuration().members.len())
             })
@@ -191,16 +195,16 @@ impl RaftRole {
     fn create(&mut self, cluster: ClusterId, admins: Vec<Admin>) {
         let own = Member {
             id: MemberId(1),
-            slot: self.shared.slot.clone(),
-            boot: self.shared.boot,
-            client_address: self.shared.client_address.clone(),
-            peer_address: self.shared.peer_address.clone(),
+            slot: self.shared.identity.slot.clone(),
+            boot: self.shared.identity.boot,
+            client_address: self.shared.identity.client_address.clone(),
+            peer_address: self.shared.identity.peer_address.clone(),
             observer: false,
         };
         let raft =
             Raft::bootstrap(self.settings.raft.clone(), own, self.timekeeper.corrected(self.now));
         let member = self.member.insert(self.new_member(cluster, MemberId(1), raft));
-        self.shard_watch.on_member(cluster, true, &self.shared);
+        self.shard_watch.on_member(cluster, true, &self.shared.shards.bus);
         upgrade::announce_first_level(&mut member.raft);
         let node = (&*self.shared, &self.live);
         self.upgrade.tick(&mut member.raft, &member.links, node, self.now.monotonic_ms);
@@ -223,9 +227,9 @@ impl RaftRole {
         let identity = Identity {
             cluster,
             member,
-            slot: self.shared.slot.clone(),
-            boot: self.shared.boot,
-            peer_address: self.shared.peer_address.clone(),
+            slot: self.shared.identity.slot.clone(),
+            boot: self.shared.identity.boot,
+            peer_address: self.shared.identity.peer_address.clone(),
         };
         let mut links = Links::new(identity, self.settings.reconnect_ms);
         links.set_election_timeout(self.settings.raft.election_timeout_ms);
@@ -239,18 +243,21 @@ impl RaftRole {
     /// nothing to lose, and the other nodes may be waiting for it to bootstrap a new cluster.
     pub(super) fn restart_if_stranded(&mut self) {
         let Some(member) = &self.member else { return };
-        if member.raft.is_stranded() && self.shared.state() == NodeState::Joining {
+        if member.raft.is_stranded() && self.shared.lifecycle.state() == NodeState::Joining {
             log::warn!(
                 "admitted to cluster {:032x}, but no member is left to send its data; restarting",
                 member.cluster()
             );
             // A removed node is not dialed, so it must keep the addresses through which it was
             // rejoining. A node with a peer list finds the others by itself.
-            let has_list = self.shared.voters_configured.load(Ordering::Relaxed) > 1;
+            let has_list = self.shared.lifecycle.voters_configured.load(Ordering::Relaxed) > 1;
             if !has_list && !members_to_join().is_empty() {
-                self.shared.rejoins_through.get_or_init(|| self.shared.join_addresses());
+                self.shared
+                    .lifecycle
+                    .rejoins_through
+                    .get_or_init(|| self.shared.lifecycle.join_addresses());
             }
-            self.shared.end(Ending::Anew);
+            self.shared.lifecycle.end(Ending::Anew);
             self.stop();
         }
     }
@@ -262,7 +269,9 @@ impl RaftRole {
 /// leader; before that, its clients would wait just as long. The first node of a cluster may once
 /// it has applied the file of `--load`.
 pub(super) fn is_caught_up(raft: &Raft, shared: &Shared) -> bool {
-    let has_applied = |index| applied_index(shared) >= index;
-    shared.observer && raft.told_commit_index().is_some_and(has_applied) && raft.may_serve()
-        || shared.importing.has_loaded()
+    let has_applied = |index| applied_index(&shared.apply) >= index;
+    shared.identity.observer
+        && raft.told_commit_index().is_some_and(has_applied)
+        && raft.may_serve()
+        || shared.jobs.importing.has_loaded()
 }

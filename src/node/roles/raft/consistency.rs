@@ -15,9 +15,9 @@ use crate::engine::keyspace::Part;
 use crate::level::CHECKS;
 use crate::net::frame::Finding;
 use crate::node::overview::UNDECIDED;
+use crate::node::shared::lifecycle::{Ending, Lifecycle};
 use crate::node::shared::status::ApplyStatus;
 use crate::node::shared::status::state::NodeEvent;
-use crate::node::shared::{Ending, Shared};
 use crate::numbers::{Index, MemberId, Millis, Seq};
 use crate::raft::Raft;
 
@@ -91,7 +91,7 @@ impl ConsistencyChecker {
     pub(crate) fn on_digest(
         &mut self,
         raft: &Raft,
-        shared: &Shared,
+        lifecycle: &Lifecycle,
         id: MemberId,
         finding: Finding,
     ) {
@@ -124,8 +124,8 @@ impl ConsistencyChecker {
                     );
                     if id == raft.id() {
                         log::error!("this node has diverged; refusing clients and restarting");
-                        shared.report(NodeEvent::Diverged);
-                        shared.end(Ending::Anew);
+                        lifecycle.report(NodeEvent::Diverged);
+                        lifecycle.end(Ending::Anew);
                     }
                 }
             }
@@ -166,6 +166,8 @@ impl ConsistencyChecker {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node::shared::Shared;
+    use crate::node::shared::identity::Identity;
     use crate::raft::testing::{configuration, settled_leader};
 
     fn ids(numbers: &[u64]) -> Vec<MemberId> {
@@ -203,12 +205,16 @@ mod tests {
     #[test]
     fn only_current_members_are_reported() {
         let raft = settled_leader(configuration(&[1, 2, 3], &[], &[]), &[2, 3]);
-        let text = String::new;
-        let shared = Shared::new(text(), 1, text(), text(), 1, text());
+        let shared = Shared::new(Identity::for_test());
         let mut checks = ConsistencyChecker::default();
         let mut hear = |number, digests: [(u64, u64); 3]| {
             for (id, digest) in digests {
-                checks.on_digest(&raft, &shared, MemberId(id), Finding { number, digest });
+                checks.on_digest(
+                    &raft,
+                    &shared.lifecycle,
+                    MemberId(id),
+                    Finding { number, digest },
+                );
             }
             checks.wrong()
         };
@@ -221,7 +227,7 @@ mod tests {
         );
         assert_eq!(hear(4, [(1, 5), (2, 5), (3, 6)]), "3");
         checks.undecided = ids(&[1, 2, 9]);
-        checks.on_digest(&raft, &shared, MemberId(1), Finding { number: 5, digest: 5 });
+        checks.on_digest(&raft, &shared.lifecycle, MemberId(1), Finding { number: 5, digest: 5 });
         assert_eq!(checks.wrong(), "3", "9 has been replaced");
     }
 }

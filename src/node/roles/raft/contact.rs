@@ -64,7 +64,7 @@ impl Contact {
             self.until_ms = now_ms + timeout_ms;
         }
         // No change waits for a node that serves no data.
-        if shared.state().refusal().is_some() || !raft.may_serve() {
+        if shared.lifecycle.state().refusal().is_some() || !raft.may_serve() {
             (self.until_ms, self.gap_ms) = (0, Some(clock_ms));
             shared.raft.current_until_ms.fetch_min(now_ms + timeout_ms, Release);
         }
@@ -84,7 +84,8 @@ impl Contact {
 
     #[cold]
     fn catch_up(&mut self, raft: &mut Raft, shared: &Shared, now_ms: Millis) {
-        let is_applied = |read: &mut Read| read.index.is_some_and(|it| it <= applied_index(shared));
+        let is_applied =
+            |read: &mut Read| read.index.is_some_and(|it| it <= applied_index(&shared.apply));
         if let Some(read) = self.read.take_if(is_applied) {
             // Even with a further gap, the requests that preceded the read can run.
             let until_ms = if read.has_gap { read.until_ms } else { self.until_ms };
@@ -92,7 +93,7 @@ impl Contact {
             self.gap_ms = read.has_gap.then(|| raft.request_clock_ms());
         } else if self.read.is_none()
             && now_ms < self.until_ms
-            && shared.state().refusal().is_none()
+            && shared.lifecycle.state().refusal().is_none()
             && raft.may_serve()
         {
             self.read = Some(Read { until_ms: self.until_ms, has_gap: false, index: None });

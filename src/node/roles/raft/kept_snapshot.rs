@@ -11,6 +11,7 @@ use crate::config::SnapshotInterval;
 use crate::engine::base::pools::Pool::Replication;
 use crate::node::shared::Shared;
 use crate::node::shared::mail::{MakingNews, MakingOrder};
+use crate::node::shared::status::kept_snapshot::KeptSnapshot;
 use crate::node::shared::status::kept_snapshot::Snapshot;
 use crate::numbers::{Index, MemberId, Millis};
 
@@ -40,7 +41,7 @@ impl MemberState {
     pub(super) fn tick_kept_snapshot(&mut self, shared: &Shared, interval: SnapshotInterval) {
         // The apply role may be asleep, or busy with a long entry.
         shared.flushed.make_room(&shared.ledger, 0);
-        let (ledger, store) = (&shared.ledger, &mut *shared.kept_snapshot.lock());
+        let (ledger, store) = (&shared.ledger, &mut *shared.jobs.kept_snapshot.lock());
         if interval == SnapshotInterval::Never {
             (store.complete, store.draft) = (None, None);
         }
@@ -78,18 +79,18 @@ impl MemberState {
     /// Carries out an order from the kept snapshot. Returns false if it is for the apply role.
     pub(super) fn serve_from_kept(
         &mut self,
-        shared: &Shared,
+        kept_snapshot: &KeptSnapshot,
         (number, order): (u64, MakingOrder),
         now_ms: Millis,
     ) -> bool {
         let news = match (order, self.kept.round.as_mut().filter(|it| it.number == number)) {
             (MakingOrder::Begin { .. }, _) => {
-                let Some(index) = self.choose_kept(shared) else { return false };
+                let Some(index) = self.choose_kept(kept_snapshot) else { return false };
                 log::info!("reusing the periodic snapshot at index {index}");
                 self.kept.round = Some(Round { number, index, chunks: 0, bytes: 0 });
                 MakingNews::Begun { last_index: index }
             }
-            (MakingOrder::Grant { bytes }, Some(round)) => round.read(shared, bytes, now_ms),
+            (MakingOrder::Grant { bytes }, Some(round)) => round.read(kept_snapshot, bytes, now_ms),
             (MakingOrder::End, Some(_)) => return true,
             (_, None) => return false,
         };
@@ -99,10 +100,10 @@ impl MemberState {
 
     /// The index of the kept snapshot, if it suits the round that is beginning. A member with data
     /// may need a newer one, and so may a member whose first attempt has failed.
-    fn choose_kept(&mut self, shared: &Shared) -> Option<Index> {
+    fn choose_kept(&mut self, kept_snapshot: &KeptSnapshot) -> Option<Index> {
         let (receivers, newest) = (self.outgoing.first_receivers(), self.kept.newest_receiver);
         self.kept.newest_receiver = newest.max(receivers.iter().copied().max());
-        let store = shared.kept_snapshot.lock();
+        let store = kept_snapshot.lock();
         let index = store.complete.as_ref().filter(|_| !store.is_automatic)?.index;
         let is_joining = |id: &MemberId| {
             Some(*id) > newest
@@ -115,8 +116,13 @@ impl MemberState {
 }
 
 impl Round {
-    fn read(&mut self, shared: &Shared, granted_bytes: u64, now_ms: Millis) -> MakingNews {
-        let mut store = shared.kept_snapshot.lock();
+    fn read(
+        &mut self,
+        kept_snapshot: &KeptSnapshot,
+        granted_bytes: u64,
+        now_ms: Millis,
+    ) -> MakingNews {
+        let mut store = kept_snapshot.lock();
         let (mut chunks, mut is_complete) = (Vec::new(), false);
         while self.bytes < granted_bytes && !is_complete {
             let Some((chunk, is_last)) = store.read(self.index, self.chunks, now_ms) else {

@@ -43,7 +43,7 @@ impl LeaderStall {
             (self.stuck.zip(stall_timeout(settings))).is_some_and(|((_, since_ms), timeout)| {
                 now_ms - since_ms >= timeout.as_millis() as Millis
             });
-        shared.long_script.set_stall(Stall::Leader, is_stalled);
+        shared.jobs.long_script.set_stall(Stall::Leader, is_stalled);
         // This makes the net roles look at the writes that they hold.
         if is_stalled && member.raft.awaits_leader() {
             answers.report_leaderless(Some(member.raft.request_clock_ms()));

@@ -9,6 +9,8 @@ use crate::logging;
 use crate::node::shared::Shared;
 use crate::node::shared::mail::admin::Answers;
 use crate::node::shared::mail::{Mailbox, ToNet};
+use crate::node::shared::stats::Observed;
+use crate::node::shared::status::RaftStatus;
 use crate::numbers::{MemberId, Millis};
 use crate::raft::{Raft, RoleKind};
 
@@ -53,7 +55,7 @@ impl LeaderWatch {
             proposer.send(ToNet::OfferSettings);
         }
         (member.role, member.term, member.leader) = (role, term, leader);
-        self.announce_leader(&member.raft, answers, shared);
+        self.announce_leader(&member.raft, answers, &shared.observed);
         logging::set_role(match role {
             RoleKind::Follower => logging::Role::Follower,
             RoleKind::PreCandidate | RoleKind::Candidate => logging::Role::Candidate,
@@ -68,10 +70,10 @@ impl LeaderWatch {
         raft: &Raft,
         contact: &Contact,
         answers: &Answers,
-        shared: &Shared,
+        status: &RaftStatus,
     ) -> bool {
         // Such a leader would append writes, and leave their outcome unknown.
-        let is_stalled = shared.raft.is_leader_out_of_memory.load(Ordering::Relaxed);
+        let is_stalled = status.is_leader_out_of_memory.load(Ordering::Relaxed);
         let clock_ms = (raft.awaits_leader() || is_stalled || contact.is_overdue)
             .then(|| raft.request_clock_ms());
         let has_changed = std::mem::replace(&mut self.reported_ms, clock_ms) != clock_ms;
@@ -83,13 +85,13 @@ impl LeaderWatch {
 
     /// Notifies Sentinel clients if the leader has changed. This also runs on every tick, because a
     /// node that has just joined hears from the leader before it knows the leader's client address.
-    pub(crate) fn announce_leader(&mut self, raft: &Raft, answers: &Answers, shared: &Shared) {
+    pub(crate) fn announce_leader(&mut self, raft: &Raft, answers: &Answers, observed: &Observed) {
         let known = self.leader.as_ref().map(|(id, _)| *id);
         let Some(id) = raft.leader_id().filter(|id| Some(*id) != known) else { return };
         let Some(leader) = raft.configuration().member(id) else { return };
         let address = leader.client_address.clone();
         let previous = self.leader.replace((id, address.clone()));
-        let changes = &shared.observed.sampling.leader_changes;
+        let changes = &observed.sampling.leader_changes;
         changes.fetch_add(u64::from(previous.is_some()), Ordering::Relaxed);
         if let Some((_, previous)) = previous.filter(|(_, previous)| *previous != address) {
             answers.tell_leader_moved(previous, address);

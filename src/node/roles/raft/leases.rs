@@ -9,9 +9,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::lease_policy::{LeaseMode, LeasePolicy};
 use crate::base::limits::LEASE_PENDING_BYTES_MAX;
 use crate::node::host::clock::lease_clock_ms;
-use crate::node::shared::Shared;
 use crate::node::shared::mail::{Mailbox, ToApply};
 use crate::node::shared::stats::report::LeaseState;
+use crate::node::shared::status::ApplyStatus;
+use crate::node::shared::status::RaftStatus;
 use crate::numbers::{Index, Millis, Term};
 use crate::raft::Raft;
 use crate::raft::types::Entry;
@@ -33,10 +34,10 @@ impl LeaseKeeper {
         &mut self,
         raft: &mut Raft,
         mode: LeaseMode,
-        shared: &Shared,
+        apply: &ApplyStatus,
         now_ms: Millis,
     ) {
-        let reads = self.unleased_reads + shared.apply.lease_reads.load(Relaxed);
+        let reads = self.unleased_reads + apply.lease_reads.load(Relaxed);
         let pays = self.policy.pays(reads, raft.commit_index(), now_ms);
         // The leader's lease costs writes nothing.
         let is_chosen = mode == LeaseMode::Auto && (raft.is_leader() || pays);
@@ -54,12 +55,17 @@ impl LeaseKeeper {
 
     /// Call it in every turn, after the committed entries have been sent to the apply role.
     #[inline]
-    pub(crate) fn publish(&mut self, raft: &mut Raft, apply: &Mailbox<ToApply>, shared: &Shared) {
+    pub(crate) fn publish(
+        &mut self,
+        raft: &mut Raft,
+        apply: &Mailbox<ToApply>,
+        status: &RaftStatus,
+    ) {
         if (self.published_end_ms.is_some() || raft.wants_lease())
             && let Some(change) = self.change(raft)
         {
             apply.send_without_waking(change);
-            shared.raft.has_lease.store(self.published_end_ms.is_some(), Relaxed);
+            status.has_lease.store(self.published_end_ms.is_some(), Relaxed);
         }
     }
 

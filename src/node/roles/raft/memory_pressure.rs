@@ -11,6 +11,7 @@ use crate::engine::base::pools::Pool;
 use crate::node::memory::rule::CACHE_SHARE;
 use crate::node::memory::{DataCap, Limits, Pressure};
 use crate::node::shared::Shared;
+use crate::node::shared::status::ApplyStatus;
 use crate::numbers::{Index, Millis};
 use crate::sys;
 
@@ -84,9 +85,9 @@ impl MemoryWatch {
 
     /// Whether the next tick would come too late.
     #[inline]
-    pub(crate) fn is_urgent(&self, shared: &Shared) -> bool {
+    pub(crate) fn is_urgent(&self, apply: &ApplyStatus) -> bool {
         self.pressure.has_risen()
-            || !self.has_seen_leak && shared.apply.only_deletes.load(Ordering::Relaxed)
+            || !self.has_seen_leak && apply.only_deletes.load(Ordering::Relaxed)
     }
 
     /// The budget of the log, which is smaller than configured while memory is short.
@@ -110,7 +111,7 @@ impl MemoryWatch {
         self.measure(shared, now_ms);
         self.has_seen_leak = shared.apply.only_deletes.load(Ordering::Relaxed);
         // Until a snapshot is restored, the size of the data says nothing about the memory in use.
-        if !member.raft.has_state() || super::applied_index(shared) < member.snapshot_end.0 {
+        if !member.raft.has_state() || super::applied_index(&shared.apply) < member.snapshot_end.0 {
             self.data_cap = DataCap::default();
         }
     }

@@ -10,6 +10,7 @@ use crate::node::memory::{MemoryLimit, Source};
 use crate::node::shared::Shared;
 use crate::node::shared::mail::{Mailbox, ToNet};
 use crate::node::shared::settings::Live;
+use crate::node::shared::status::ApplyStatus;
 use crate::numbers::Millis;
 use crate::raft::Raft;
 
@@ -67,23 +68,23 @@ impl MemoryReporter {
         let MemoryLimit { bytes: machine, source } = shared.ledger.limits().hard;
         let complete_at = *self.complete_at.get_or_insert(raft.commit_index().0);
         let (previous, changes) =
-            (self.share.map_or(machine, |it| it.0), shared.sharding.changes());
+            (self.share.map_or(machine, |it| it.0), shared.shards.own.changes());
         let is_fresh = |(_, at_ms)| now_ms < at_ms + SHARE_INTERVAL_MS;
         if source != Source::Machine
             || changes == 0
-            || super::applied_index(shared).0 < complete_at
+            || super::applied_index(&shared.apply).0 < complete_at
             || self.share.is_some_and(is_fresh) && changes == self.shard_changes
         {
             return previous;
         }
-        let Some(shard) = shared.sharding.get() else { return previous };
+        let Some(shard) = shared.shards.own.get() else { return previous };
         let footprint = shared.apply.footprint.load(Ordering::Relaxed);
         let demand = Demand {
             data: shared.apply.data_bytes.load(Ordering::Relaxed) as u64,
             metadata: (shared.ledger.used(Pool::State) as u64).saturating_sub(footprint as u64),
             maxmemory: live.shared().get("maxmemory").parse().unwrap_or(0),
         };
-        let nodes = shard.view().nodes_on_machine(&shared.client_address);
+        let nodes = shard.view().nodes_on_machine(&shared.identity.client_address);
         let limit = demand.limit(machine, nodes, previous);
         if limit != previous {
             log::info!(
@@ -99,10 +100,15 @@ impl MemoryReporter {
 
     /// Whether this is a new voter whose first report has yet to be applied. Until then, requests
     /// may have no memory budget, so the node does not report that it is ready.
-    pub(crate) fn awaits_first_report(&self, raft: &Raft, shared: &Shared, now_ms: Millis) -> bool {
+    pub(crate) fn awaits_first_report(
+        &self,
+        raft: &Raft,
+        apply: &ApplyStatus,
+        now_ms: Millis,
+    ) -> bool {
         let is_new = |since_ms| now_ms < since_ms + MEMORY_REPORT_WAIT_MS;
         raft.configuration().is_voter(raft.id())
-            && shared.apply.memory_report().is_none()
+            && apply.memory_report().is_none()
             && self.voter_since_ms.is_none_or(is_new)
     }
 }

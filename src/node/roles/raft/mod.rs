@@ -90,6 +90,7 @@ use crate::node::shared::mail::admin::{Admin, Answers, Awaited};
 use crate::node::shared::mail::payloads::membership::Standing;
 use crate::node::shared::mail::{ClientHandle, Mailbox, Run, ToApply, ToNet, ToRaft};
 use crate::node::shared::settings::Live;
+use crate::node::shared::status::ApplyStatus;
 use crate::node::shared::status::state::{NodeEvent, NodeState};
 use crate::numbers::{Index, Millis};
 use crate::raft::message::{Body, Message};
@@ -163,7 +164,8 @@ impl RaftRole {
         shared: Arc<Shared>,
         now: Now,
     ) -> Self {
-        let pressure = Pressure::new(shared.memory.limit.bytes, shared.memory.writes(&live));
+        let pressure =
+            Pressure::new(shared.identity.memory.limit.bytes, shared.identity.memory.writes(&live));
         let settings = RaftSettings::of(&live, &shared, false);
         shared.keepalive.follow_this_thread();
         shared.keepalive.set_pace(&settings.raft);
@@ -266,7 +268,8 @@ impl RaftRole {
             raft.resume(now_ms - before.monotonic_ms);
         }
         let mut worked = self.drain_inbox(ring, queued);
-        let is_tick_due = now_ms >= self.next_tick_ms || self.memory_watch.is_urgent(&self.shared);
+        let is_tick_due =
+            now_ms >= self.next_tick_ms || self.memory_watch.is_urgent(&self.shared.apply);
         if is_tick_due && self.readiness.is_awaited() {
             self.poll_readiness();
         }
@@ -290,23 +293,29 @@ impl RaftRole {
         }
         worked |= self.drain_output(ring);
         if let Some(member) = &mut self.member {
-            self.leases.publish(&mut member.raft, &self.apply, &self.shared);
+            self.leases.publish(&mut member.raft, &self.apply, &self.shared.raft);
             self.commit_notifier.poll(&mut member.raft, now_ms);
             worked |= self.leader_watch.report_leaderless(
                 &member.raft,
                 &self.contact,
                 &self.answers,
-                &self.shared,
+                &self.shared.raft,
             );
             self.usage.flush(ring, &mut member.links, &self.apply);
             self.replica_waits.poll(&member.raft, &self.answers, &self.live, now_ms);
             let timeout_ms = self.settings.raft.election_timeout_ms;
-            worked |= member.send_snapshots(ring, &self.apply, &self.shared, timeout_ms, now_ms);
+            worked |= member.send_snapshots(
+                ring,
+                &self.apply,
+                &self.shared.jobs.kept_snapshot,
+                timeout_ms,
+                now_ms,
+            );
             self.pool.charge(&member.raft);
             worked |= member.raft.has_output();
         }
         if self.is_stopping && !self.leads_other_voters() {
-            self.shared.report(NodeEvent::HandoverEnded);
+            self.shared.lifecycle.report(NodeEvent::HandoverEnded);
         }
         self.offer_report();
         worked
@@ -376,7 +385,7 @@ impl RaftRole {
             (ToRaft::Served(id), Some(member)) => member.raft.tell_commits(|it| it == id),
             (ToRaft::Finding(finding), Some(MemberState { raft, links, .. })) => {
                 links.tell_finding(ring, finding);
-                self.consistency.on_digest(raft, &self.shared, raft.id(), finding);
+                self.consistency.on_digest(raft, &self.shared.lifecycle, raft.id(), finding);
             }
             (ToRaft::Usage { batch, dropped }, Some(member)) => {
                 member.links.counters.usage_reports_dropped += dropped;
@@ -407,7 +416,7 @@ impl RaftRole {
                 LinkEvent::Message(Message {
                     body: Body::AppendRequest { entries, .. }, ..
                 }) if !entries.is_empty()
-                    && self.pool.apply_lags(&member.raft, log_budget, &self.shared)
+                    && self.pool.apply_lags(&member.raft, log_budget, &self.shared.apply)
                     && !self.pool.has_room(&member.raft, &self.shared.ledger) => {}
                 LinkEvent::Message(message @ Message { body: Body::TimeoutNow, .. }) => {
                     self.takeover.on_timeout_now(&mut member.raft, message, now_ms);
@@ -449,7 +458,7 @@ impl RaftRole {
         upgrade::announce_first_level(&mut member.raft);
         self.takeover.poll(&mut member.raft, now_ms);
         for (id, finding) in findings {
-            self.consistency.on_digest(&member.raft, &self.shared, id, finding);
+            self.consistency.on_digest(&member.raft, &self.shared.lifecycle, id, finding);
         }
         worked
     }
@@ -460,7 +469,7 @@ impl RaftRole {
         let Some(member) = &mut self.member else { return };
         let (shared, settings, now_ms) = (&*self.shared, &self.settings, self.now.monotonic_ms);
         // A node that waits for memory refuses writes instead.
-        let lags = self.pool.apply_lags(&member.raft, settings.log_budget, shared)
+        let lags = self.pool.apply_lags(&member.raft, settings.log_budget, &shared.apply)
             && !shared.apply.waits_for_memory.load(Ordering::Relaxed);
         let (election_ms, heartbeat_ms) =
             (settings.raft.election_timeout_ms, settings.raft.heartbeat_interval_ms);
@@ -468,7 +477,7 @@ impl RaftRole {
         self.timekeeper.tick(member, shared, self.now);
         rejoin::tick(member, shared);
         let mode = if self.is_stopping { LeaseMode::Never } else { settings.lease_mode };
-        self.leases.tick(&mut member.raft, mode, shared, now_ms);
+        self.leases.tick(&mut member.raft, mode, &shared.apply, now_ms);
         member.hear_long_frames(ring);
         member.raft.tick();
         self.coalescer.tick(&member.raft, now_ms);
@@ -484,13 +493,13 @@ impl RaftRole {
         self.apply_watch.tick(ring, member, &shared.apply, heartbeat_ms, now_ms);
 
         let MemberState { raft, links, outgoing, incoming, .. } = member;
-        let data_cap = self.memory_watch.data_cap(shared, self.pacing.evicted_bytes(shared));
+        let data_cap = self.memory_watch.data_cap(shared, self.pacing.evicted_bytes(&shared.apply));
         // The memory that loading takes is no reason for the other members to evict keys.
         if raft.has_state() && !incoming.is_busy() {
             self.memory_reporter.tick(raft, (shared, &self.live), &self.proposer, data_cap, now_ms);
         }
         self.silent_members.tick(raft, &self.apply, election_ms, now_ms);
-        let state = shared.state();
+        let state = shared.lifecycle.state();
         if self.is_stopping || state == NodeState::Wrong {
             hand_over(raft);
         }
@@ -500,18 +509,19 @@ impl RaftRole {
         self.upgrade.tick(raft, links, (shared, &self.live), now_ms);
         self.consistency.tick(raft, &shared.apply, now_ms);
         let shares_usage = shared.apply.shares_usage.load(Ordering::Relaxed);
-        compaction::drop_replicated(raft, outgoing, applied_index(shared), shares_usage);
+        compaction::drop_replicated(raft, outgoing, applied_index(&shared.apply), shares_usage);
         self.failover.tick(raft, now_ms);
-        self.leader_watch.announce_leader(raft, &self.answers, shared);
-        reporting::publish_other_members(raft, links, election_ms, shared);
+        self.leader_watch.announce_leader(raft, &self.answers, &shared.observed);
+        reporting::publish_other_members(raft, links, election_ms, &shared.clients.other_members);
 
         member.abort_stalled_snapshots(ring, &self.apply, now_ms);
         self.leader_stall.tick(member, (shared, &self.live), &self.answers, now_ms);
         self.shard_watch.tick(member, &self.shared, &self.live);
-        let is_held_back = self.awaits_second_voter || self.shard_watch.is_pending(shared);
-        let may_serve = shared.state() == NodeState::Joining && !is_held_back;
+        let is_held_back =
+            self.awaits_second_voter || self.shard_watch.is_pending(&shared.shards.own);
+        let may_serve = shared.lifecycle.state() == NodeState::Joining && !is_held_back;
         if may_serve && bootstrap::is_caught_up(&member.raft, shared) {
-            shared.report(NodeEvent::CaughtUp);
+            shared.lifecycle.report(NodeEvent::CaughtUp);
         }
         self.recovery.tick(&member.raft, member.cluster(), &self.live, &self.own_mailbox, now_ms);
         self.restart_if_stranded();
@@ -583,7 +593,7 @@ impl RaftRole {
         }
         self.leader_watch.on_output(member, &mut self.answers, &self.proposer, &self.shared);
         let budget = self.pool.fit(self.memory_watch.log_budget(self.settings.log_budget));
-        member.compact(budget, applied_index(&self.shared));
+        member.compact(budget, applied_index(&self.shared.apply));
         member.bound_lag(budget);
         true
     }
@@ -593,13 +603,13 @@ impl RaftRole {
     fn on_configuration(&mut self, index: Index, configuration: &Configuration) {
         let Some(member) = &mut self.member else { return };
         member.links.set_committed_members(configuration);
-        upgrade::publish_log_level(&member.raft, &self.shared);
+        upgrade::publish_log_level(&member.raft, &self.shared.raft);
         let addresses = configuration.members.iter().map(|member| member.client_address.clone());
-        self.shared.importing.set_members(addresses.collect());
-        self.shared.sentinels.set_members(&configuration.members);
+        self.shared.jobs.importing.set_members(addresses.collect());
+        self.shared.clients.sentinels.set_members(&configuration.members);
         let id = member.links.identity().member;
         self.awaits_second_voter &= configuration.voters.len() == 1;
-        if self.shared.importing.is_loading() || self.awaits_second_voter {
+        if self.shared.jobs.importing.is_loading() || self.awaits_second_voter {
             return;
         }
         if configuration.is_voter(id) {
@@ -607,7 +617,7 @@ impl RaftRole {
         } else if configuration.member(id).is_none() && index >= Index(id.0) {
             // A member's id is the index of its admission. The earlier configurations, which it
             // replays while catching up, cannot name it.
-            self.shared.report(NodeEvent::Removed);
+            self.shared.lifecycle.report(NodeEvent::Removed);
         }
     }
 
@@ -631,7 +641,8 @@ impl RaftRole {
     /// Answers the main thread, which is shutting the node down.
     fn send_standing(&mut self, sender: &flume::Sender<Standing>) {
         // A node that rejoins is no member, although its log may say so.
-        let member = self.member.as_mut().filter(|_| self.shared.rejoins_through.get().is_none());
+        let member =
+            self.member.as_mut().filter(|_| self.shared.lifecycle.rejoins_through.get().is_none());
         let standing = member.map(|MemberState { raft, links, outgoing, .. }| {
             self.departures.standing(raft, links, &outgoing.deliveries(0), self.now.monotonic_ms)
         });
@@ -643,7 +654,7 @@ impl RaftRole {
         if mem::replace(&mut self.is_stopping, true) {
             return;
         }
-        self.shared.report(NodeEvent::StopRequested);
+        self.shared.lifecycle.report(NodeEvent::StopRequested);
         self.on_bootstrap(Event::Stop);
         self.settings = RaftSettings::of(&self.live, &self.shared, true);
         self.readiness.stop(&self.answers);
@@ -659,8 +670,8 @@ impl RaftRole {
     }
 }
 
-fn applied_index(shared: &Shared) -> Index {
-    Index(shared.apply.applied_index.load(Ordering::Acquire))
+fn applied_index(apply: &ApplyStatus) -> Index {
+    Index(apply.applied_index.load(Ordering::Acquire))
 }
 
 #[cfg(test)]

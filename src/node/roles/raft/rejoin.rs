@@ -3,8 +3,9 @@
 
 use super::member::MemberState;
 use crate::net::frame::{Refusal, RefusalKind};
+use crate::node::shared::Shared;
+use crate::node::shared::lifecycle::Ending;
 use crate::node::shared::status::state::{NodeEvent, NodeState};
-use crate::node::shared::{Ending, Shared};
 use crate::raft::Raft;
 
 pub(super) fn tick(MemberState { raft, links, .. }: &mut MemberState, shared: &Shared) {
@@ -18,7 +19,7 @@ pub(super) fn tick(MemberState { raft, links, .. }: &mut MemberState, shared: &S
 /// Handles a peer's refusal of a link. Peers report a removal only once it is committed.
 #[cold]
 pub(super) fn on_refused(raft: &Raft, shared: &Shared, refusal: &Refusal) {
-    if refusal.kind == RefusalKind::Removed && shared.report(NodeEvent::Removed) {
+    if refusal.kind == RefusalKind::Removed && shared.lifecycle.report(NodeEvent::Removed) {
         log::warn!("this node has been removed from its cluster");
     }
     if refusal.invites_to_rejoin() {
@@ -27,17 +28,17 @@ pub(super) fn on_refused(raft: &Raft, shared: &Shared, refusal: &Refusal) {
 }
 
 fn restart_if_removed(raft: &Raft, shared: &Shared) {
-    if shared.state() != NodeState::Removed {
+    if shared.lifecycle.state() != NodeState::Removed {
         return;
     }
     let members = raft.configuration().members.iter().map(|it| it.client_address.clone());
     // A node that was removed while it was joining may have no configuration.
-    let mut addresses: Vec<_> = members.chain(shared.join_addresses()).collect();
-    addresses.retain(|address| *address != shared.client_address);
+    let mut addresses: Vec<_> = members.chain(shared.lifecycle.join_addresses()).collect();
+    addresses.retain(|address| *address != shared.identity.client_address);
     addresses.sort_by(Ord::cmp);
     addresses.dedup();
-    if !addresses.is_empty() && shared.rejoins_through.set(addresses).is_ok() {
+    if !addresses.is_empty() && shared.lifecycle.rejoins_through.set(addresses).is_ok() {
         log::warn!("this node was unreachable for longer than silent-voter-timeout; rejoining");
-        shared.end(Ending::Anew);
+        shared.lifecycle.end(Ending::Anew);
     }
 }

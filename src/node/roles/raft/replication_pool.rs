@@ -18,6 +18,7 @@ use crate::net::ring::Ring;
 use crate::node::memory::{Charge, Ledger, Stage, gauge};
 use crate::node::shared::Shared;
 use crate::node::shared::mail::{Mailbox, ToApply};
+use crate::node::shared::status::ApplyStatus;
 use crate::raft::Raft;
 
 pub(super) struct ReplicationPool {
@@ -48,8 +49,8 @@ impl ReplicationPool {
     }
 
     /// Whether the apply role is so far behind that clients should wait.
-    pub(crate) fn apply_lags(&self, raft: &Raft, budget: LogBudget, shared: &Shared) -> bool {
-        let lag = raft.commit_index().0.saturating_sub(applied_index(shared).0);
+    pub(crate) fn apply_lags(&self, raft: &Raft, budget: LogBudget, apply: &ApplyStatus) -> bool {
+        let lag = raft.commit_index().0.saturating_sub(applied_index(apply).0);
         if lag == 0 {
             return false;
         }
@@ -71,7 +72,7 @@ impl ReplicationPool {
             + links.attachment_bytes()
             + raft.proposed_bytes()
             + outgoing.window_bytes()
-            + shared.bus.backlog.bytes();
+            + shared.shards.bus.backlog.bytes();
         self.charge(raft);
         let room = ledger.room(Replication);
         // The last third lets the rest of the pool grow until the log has made way.
@@ -90,14 +91,14 @@ pub(super) fn make_room_for_snapshot(
     apply: &Mailbox<ToApply>,
 ) {
     let Some((state, arrived)) = member.incoming.progress() else { return };
-    if !member.raft.has_state() || applied_index(shared).0 == 0 {
+    if !member.raft.has_state() || applied_index(&shared.apply).0 == 0 {
         return;
     }
     let old = shared.apply.footprint.load(Relaxed) as u64;
     // Loaded data is larger than its chunks, so only the start can be compared with the old size.
     let window = SNAPSHOT_WINDOW_BYTES as u64;
     let expected = if arrived < window { old + window } else { window };
-    shared.kept_snapshot.make_room(&shared.ledger, expected);
+    shared.jobs.kept_snapshot.make_room(&shared.ledger, expected);
     let fits = || shared.ledger.stage_with(expected) == Stage::Ample;
     if !(fits() || gauge::purge() && fits()) && member.raft.discard_state(state) {
         log::warn!(

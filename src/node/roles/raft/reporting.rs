@@ -10,8 +10,8 @@ use crate::net::peer::Links;
 use crate::net::resolve::set_learned_hosts;
 use crate::node::cluster::lifecycle::readiness::{self, Obstacle, READY_STREAM};
 use crate::node::overview;
-use crate::node::shared::Shared;
 use crate::node::shared::mail::node_message::OtherMember;
+use crate::node::shared::mail::node_message::OtherMembers;
 use crate::node::shared::mail::payloads::membership::Ready;
 use crate::node::shared::mail::{ClientHandle, ReportRequest, ToApply};
 use crate::node::shared::stats::report::RaftReport;
@@ -25,12 +25,12 @@ pub(super) fn publish_other_members(
     raft: &Raft,
     links: &Links,
     election_ms: Millis,
-    shared: &Shared,
+    other_members: &OtherMembers,
 ) {
     set_learned_hosts(links.learned_hosts());
     let peers = links.reports().filter(|peer| raft.configuration().member(peer.id).is_some());
     let silence_ms_max = election_ms.max(2 * PING_INTERVAL_MS);
-    shared.other_members.set(peers.map(|peer| OtherMember {
+    other_members.set(peers.map(|peer| OtherMember {
         id: peer.id,
         is_reachable: peer.level.is_some() && !peer.is_silent || peer.via.is_some(),
         may_serve: raft.configuration().may_serve(peer.id),
@@ -58,10 +58,10 @@ impl RaftRole {
     /// Replies to the clients that wait for this node to be ready, if their wait is over.
     pub(super) fn poll_readiness(&mut self) {
         let (shared, now_ms) = (&*self.shared, self.now.monotonic_ms);
-        let is_removed = shared.state() == NodeState::Removed;
+        let is_removed = shared.lifecycle.state() == NodeState::Removed;
         let known = self.member.as_ref().map(|MemberState { raft, links, monitor, .. }| {
             let is_new = !self.live.holds_level
-                && self.memory_reporter.awaits_first_report(raft, shared, now_ms);
+                && self.memory_reporter.awaits_first_report(raft, &shared.apply, now_ms);
             let (status, links) = (raft.status(), links.report());
             let assessments: Vec<_> = monitor.assessments().collect();
             self.readiness.redundant =
@@ -70,9 +70,10 @@ impl RaftRole {
             (status, links, lag_blocker, is_new || monitor.is_too_stale())
         });
         // The node starts to serve shortly after the last entry of `--load`.
-        let is_loading = shared.state() == NodeState::Joining
-            && (shared.importing.is_loading() || shared.importing.has_loaded());
-        let (blocker, of_shard) = (self.restart_blocker(), self.shard_watch.obstacle(shared));
+        let is_loading = shared.lifecycle.state() == NodeState::Joining
+            && (shared.jobs.importing.is_loading() || shared.jobs.importing.has_loaded());
+        let (blocker, of_shard) =
+            (self.restart_blocker(), self.shard_watch.obstacle(&shared.shards.own));
         let obstacle = |goal: Ready| match &known {
             None => Some(Obstacle::NoCluster),
             // A peer may have reported the removal before its entry arrived.
@@ -83,7 +84,8 @@ impl RaftRole {
                 .or_else(|| of_shard.map(Obstacle::Unhealthy))
                 .or_else(|| is_behind.then_some(Obstacle::Behind)),
         };
-        let reads = self.readiness.advance(obstacle, applied_index(shared), now_ms, &self.answers);
+        let reads =
+            self.readiness.advance(obstacle, applied_index(&shared.apply), now_ms, &self.answers);
         if let Some(member) = &mut self.member {
             reads.into_iter().for_each(|read| member.raft.submit_read(READY_STREAM, read));
         }
@@ -115,7 +117,7 @@ impl RaftRole {
             level_held_by: self.upgrade.held_by(),
             wrong_members: self.consistency.wrong(),
             restart_blocker: self.restart_blocker().or(lag_blocker),
-            shard_obstacle: self.shard_watch.obstacle(&self.shared),
+            shard_obstacle: self.shard_watch.obstacle(&self.shared.shards.own),
             waiting: self.waiting_for(member),
             is_cut_off: member.raft.leaderless_for_ms().is_some_and(|ms| ms >= cut_off_ms),
             lost_quorum: self.recovery.report(&member.raft),
@@ -138,16 +140,16 @@ impl RaftRole {
         if let Some(obstacle) = self.recovery.obstacle() {
             return Some(obstacle.to_owned());
         }
-        if self.shared.importing.is_loading() && self.shared.bus.problem("").is_none() {
+        if self.shared.jobs.importing.is_loading() && self.shared.shards.bus.problem("").is_none() {
             return Some(format!("the rest of {}", self.live.shared().get("load")));
         }
         if self.awaits_second_voter {
             return Some("another listed node to copy the loaded data".to_owned());
         }
-        if self.shared.state() != NodeState::Joining {
+        if self.shared.lifecycle.state() != NodeState::Joining {
             return None;
         }
-        if let Some(obstacle) = self.shard_watch.waiting_for(&self.shared) {
+        if let Some(obstacle) = self.shard_watch.waiting_for(&self.shared.shards.bus) {
             return Some(obstacle);
         }
         let cluster = member.cluster();

@@ -32,7 +32,7 @@ impl RaftSettings {
                 inflight_messages_max: tunables.append_req_max_count,
                 inflight_bytes_max: shared.ledger.pools().peer_window(),
                 no_leader_timeout_ms: ms(tunables.no_leader_timeout.min(no_leader_max)),
-                seed: shared.boot as u64,
+                seed: shared.identity.boot as u64,
             },
             lease_mode: match tunables.quorum_reads {
                 true if tunables.read_leases => LeaseMode::Always,

@@ -12,6 +12,7 @@ use crate::net::ring::Ring;
 use crate::node::host::cgroup::cpu_quota_percent;
 use crate::node::host::clock::{Reading, lease_clock_ms};
 use crate::node::shared::Shared;
+use crate::node::shared::status::RaftStatus;
 use crate::node::shared::status::state::NodeState;
 use crate::numbers::{MemberId, Millis};
 use crate::raft::Now;
@@ -49,17 +50,17 @@ impl SlowMembers {
             self.quota_percent = cpu_quota_percent(Path::new("/")).unwrap_or(0);
             self.quota_due_ms = now_ms + QUOTA_INTERVAL_MS;
         }
-        let is_up = shared.state() == NodeState::Up;
+        let is_up = shared.lifecycle.state() == NodeState::Up;
         monitor.set_work_ms(shared.apply.work_nanos.load(Acquire) / 1_000_000);
         let is_stalled = shared.apply.waits_for_memory.load(Relaxed);
         raft.set_holding_back(is_stalled);
         let local = Local {
             unit_ms: (settings.election_timeout.as_millis() as Millis).max(2 * PING_INTERVAL_MS),
-            applied: applied_index(shared),
+            applied: applied_index(&shared.apply),
             load: Load { quota_percent: self.quota_percent, ..shared.core_loads.worst() },
             // Spreading the leaders of shards only breaks ties.
             priority: 2 * settings.leader_priority
-                + u64::from(shared.bus.is_preferred_leader.load(Relaxed)),
+                + u64::from(shared.shards.bus.is_preferred_leader.load(Relaxed)),
             is_up: is_up && !shared.raft.is_memory_exhausted.load(Relaxed),
             hands_over_if_slow: settings.hands_over_if_slow,
             is_sending_snapshot: outgoing.readers().any(|(id, _)| !monitor.is_too_slow(id)),
@@ -81,7 +82,7 @@ impl SlowMembers {
         links.set_slow(|id| {
             raft.slowness(id) >= Slowness::Unawaited || !raft.configuration().may_serve(id)
         });
-        set_stale(shared, is_up && monitor.is_too_stale());
+        set_stale(&shared.raft, is_up && monitor.is_too_stale());
         shared.raft.is_leader_out_of_memory.store(monitor.is_leader_holding_back(raft), Relaxed);
         shared.raft.is_busy.store(monitor.is_busy(raft.id()), Relaxed);
         self.log_verdicts(member);
@@ -121,8 +122,8 @@ fn log_handover(Handover { target, reason }: Handover, is_stalled: bool) {
     }
 }
 
-fn set_stale(shared: &Shared, is_stale: bool) {
-    match (shared.raft.is_stale.swap(is_stale, Relaxed), is_stale) {
+fn set_stale(status: &RaftStatus, is_stale: bool) {
+    match (status.is_stale.swap(is_stale, Relaxed), is_stale) {
         (false, true) => log::warn!("refusing requests: this node is far behind the majority"),
         (true, false) => log::info!("this node is no longer far behind the majority"),
         _ => {}

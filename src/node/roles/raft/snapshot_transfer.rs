@@ -9,9 +9,9 @@ use crate::level::{LEVELS, Level};
 use crate::net::frame::{SnapshotBody, SnapshotMessage};
 use crate::net::ring::Ring;
 use crate::node::cluster::snapshots::incoming::Arrived;
-use crate::node::shared::Shared;
 use crate::node::shared::mail::{Mailbox, MakingNews, SnapshotProgress, ToApply};
 use crate::node::shared::stats::report::SnapshotReport;
+use crate::node::shared::status::kept_snapshot::KeptSnapshot;
 use crate::numbers::{Index, MemberId, Millis};
 use crate::raft::ProgressState;
 use crate::raft::types::{Configuration, Payload};
@@ -27,7 +27,7 @@ impl MemberState {
         &mut self,
         ring: &mut Ring,
         apply: &Mailbox<ToApply>,
-        shared: &Shared,
+        kept_snapshot: &KeptSnapshot,
         election_timeout_ms: Millis,
         now_ms: Millis,
     ) -> bool {
@@ -51,7 +51,7 @@ impl MemberState {
             worked = true;
         }
         while let Some((number, order)) = self.outgoing.next_order() {
-            if !self.serve_from_kept(shared, (number, order), now_ms) {
+            if !self.serve_from_kept(kept_snapshot, (number, order), now_ms) {
                 apply.send(ToApply::MakeSnapshot { number, order });
             }
             worked = true;

@@ -8,6 +8,7 @@ use crate::config::Settings;
 use crate::node::cluster::bootstrap::Startup;
 use crate::node::host::virtual_time::{self, Timeline};
 use crate::node::memory::Ledger;
+use crate::node::shared::identity::Identity;
 use crate::node::shared::settings::SharedSettings;
 use crate::numbers::Ticket;
 use crate::raft::types::Payload;
@@ -15,7 +16,14 @@ use crate::raft::types::Payload;
 /// The raft role of a node that has just created a cluster.
 fn role() -> RaftRole {
     let address = || "127.0.0.1:1".to_owned();
-    let shared = Shared::new("b".to_owned(), 7, address(), address(), 1, "one core".to_owned());
+    let shared = Shared::new(Identity {
+        slot: "b".to_owned(),
+        boot: 7,
+        client_address: address(),
+        peer_address: address(),
+        layout: "one core".to_owned(),
+        ..Identity::for_test()
+    });
     let (to_raft, inbox) = flume::unbounded();
     let mut role = RaftRole::new(
         Live::new(Arc::new(SharedSettings::new(Settings::default(), None))),
@@ -33,9 +41,9 @@ fn role() -> RaftRole {
 #[test]
 fn a_node_that_has_lost_its_quorum_learns_of_its_removal() {
     let mut role = role();
-    assert!(role.shared.report(NodeEvent::LostQuorum));
+    assert!(role.shared.lifecycle.report(NodeEvent::LostQuorum));
     role.on_configuration(Index(9), &Configuration::default());
-    assert_eq!(role.shared.state(), NodeState::Removed);
+    assert_eq!(role.shared.lifecycle.state(), NodeState::Removed);
 }
 
 #[test]
@@ -43,7 +51,7 @@ fn a_stopping_node_ignores_its_removal() {
     let mut role = role();
     role.stop();
     role.on_configuration(Index(9), &Configuration::default());
-    assert_eq!(role.shared.state(), NodeState::Stopping);
+    assert_eq!(role.shared.lifecycle.state(), NodeState::Stopping);
 }
 
 #[test]

@@ -88,7 +88,7 @@ pub(super) async fn run(node: &Node, own: &mut ShardLink, queued: &Outgoing) -> 
     let skew = clocks::skew_within(&compare_clocks(own, &mut target).await?);
     warn_of_skew(&job.target, skew);
     let has_only_ttls = !clocks::can_step(&mut target).await.map_err(at_target)?;
-    node.shared.sharding.set_target_clock(TargetClock { skew, has_only_ttls });
+    node.shared.shards.own.set_target_clock(TargetClock { skew, has_only_ttls });
 
     let mut units = Units::begin(node, &mut target, id).await?;
     copy(node, own, &mut units, id).await?;
@@ -115,7 +115,7 @@ pub(super) async fn run(node: &Node, own: &mut ShardLink, queued: &Outgoing) -> 
     }
     let frozen = Instant::now();
     own.apply(&Request::Freeze { id }).await.map_err(at_source)?;
-    let published = node.shared.bus.backlog.end();
+    let published = node.shared.shards.bus.backlog.end();
     let sealed = units.seal(frozen + Duration::from_millis(MIGRATION_FROZEN_MS)).await?;
     let progress = units.progress();
     drop(units);
@@ -153,11 +153,11 @@ fn warn_of_skew(target: &str, Skew(ms): Skew) {
 
 /// Plain clients are about to publish on the target, which must not overtake their messages here.
 async fn deliver_messages(node: &Node, end: Cursor) {
-    let Some(shard) = node.shared.sharding.get().filter(|it| it.layout().is_plain()) else {
+    let Some(shard) = node.shared.shards.own.get().filter(|it| it.layout().is_plain()) else {
         return;
     };
     for other in shard.view().others().filter(|it| shard.is_reachable(&it.name)) {
-        node.shared.bus.backlog.until_sent(&other.name, end).await;
+        node.shared.shards.bus.backlog.until_sent(&other.name, end).await;
     }
 }
 
@@ -174,7 +174,7 @@ async fn compare_clocks(
 async fn drain(node: &Node, own: &mut ShardLink, id: JobId) -> Result {
     own.call(&[b"RAFT.SHARD", b"DRAIN", &shard::encode(&id)]).await.map_err(at_source)?;
     let deadline = Instant::now() + Duration::from_millis(MIGRATION_DRAIN_MS);
-    let sharding = &node.shared.sharding;
+    let sharding = &node.shared.shards.own;
     loop {
         let (seen, shard) = (sharding.changes(), sharding.get().ok_or(ENDED)?);
         let (_, drained) = shard.draining().ok_or(ENDED)?;
@@ -192,7 +192,7 @@ fn started(node: &Node, id: JobId) -> Result<Outgoing> {
     if node.is_stopping() {
         return Err(STOPPING.to_owned());
     }
-    let shard = node.shared.sharding.get().filter(|_| node.leads()).ok_or(LEADER_CHANGED)?;
+    let shard = node.shared.shards.own.get().filter(|_| node.leads()).ok_or(LEADER_CHANGED)?;
     Ok(shard.sending().filter(|job| job.id == id).ok_or(ENDED)?.clone())
 }
 

@@ -94,11 +94,11 @@ impl Node {
     }
 
     fn is_stopping(&self) -> bool {
-        self.shared.pause.refuses_writes()
+        self.shared.clients.pause.refuses_writes()
     }
 
     fn shard_for<D: Duty>(&self) -> Option<Arc<Shard>> {
-        self.shared.sharding.get().filter(|shard| D::is_needed(shard))
+        self.shared.shards.own.get().filter(|shard| D::is_needed(shard))
     }
 
     fn start<D: Duty>(&self, is_running: &Arc<AtomicBool>) {
@@ -119,7 +119,7 @@ impl Node {
     }
 
     async fn run<D: Duty>(&self) {
-        let (mut duty, sharding) = (None, &self.shared.sharding);
+        let (mut duty, sharding) = (None, &self.shared.shards.own);
         loop {
             let seen = sharding.changes();
             let Some(shard) = self.shard_for::<D>() else { return };

@@ -20,7 +20,7 @@ pub(super) struct Scripts {
 impl Scripts {
     /// `None` if the job need not copy them.
     pub(crate) fn of(node: &Node, job: &Outgoing, target: ShardLink) -> Option<Self> {
-        let shard = node.shared.sharding.get().filter(|it| it.layout().is_plain())?;
+        let shard = node.shared.shards.own.get().filter(|it| it.layout().is_plain())?;
         let is_last = shard.view().map.slots_of(shard.name()).without(&job.slots).is_empty();
         is_last.then(|| Self { target, copied: BTreeSet::new() })
     }

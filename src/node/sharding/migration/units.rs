@@ -110,7 +110,7 @@ impl<'a> Units<'a> {
             }
             false => self.send_next(timeout).await,
         }?;
-        self.node.shared.sharding.unconfirmed_bytes.store(self.in_flight.iter().sum(), Relaxed);
+        self.node.shared.shards.own.unconfirmed_bytes.store(self.in_flight.iter().sum(), Relaxed);
         let confirmed = self.count - self.in_flight.len() as u64;
         if self.copy_count.is_some_and(|count| confirmed >= count) {
             self.copied_at.get_or_insert_with(Instant::now);
@@ -214,7 +214,7 @@ impl<'a> Units<'a> {
 
 impl Drop for Units<'_> {
     fn drop(&mut self) {
-        self.node.shared.sharding.unconfirmed_bytes.store(0, Relaxed);
+        self.node.shared.shards.own.unconfirmed_bytes.store(0, Relaxed);
         // The apply role must find the channel closed when it wakes up.
         self.items = flume::unbounded().1;
         self.node.apply.send(ToApply::Migration(Order::Wake));

@@ -11,7 +11,7 @@ use crate::base::limits::SHARD_TEXT_BYTES_MAX;
 use crate::client;
 use crate::config::HostPort;
 use crate::engine::base::reply::Reply;
-use crate::node::shared::Shared;
+use crate::node::shared::identity::Identity;
 use crate::node::shared::settings::SharedSettings;
 use crate::node::shared::stats::lock;
 
@@ -29,12 +29,12 @@ pub(crate) struct Profile {
 }
 
 impl Profile {
-    pub(crate) fn own(shared: &Shared, settings: &SharedSettings) -> Self {
+    pub(crate) fn own(identity: &Identity, settings: &SharedSettings) -> Self {
         let number = |name| settings.get(name).parse::<u16>().ok().filter(|port| *port != 0);
-        let advertised = HostPort::parse(&shared.client_address).ok().map(|it| it.port);
+        let advertised = HostPort::parse(&identity.client_address).ok().map(|it| it.port);
         let (plain, tls) = (number("port"), number("tls-port"));
         let announced_tls = number("cluster-announce-tls-port");
-        let (plain_port, tls_port) = match tls == Some(shared.port) {
+        let (plain_port, tls_port) = match tls == Some(identity.port) {
             // On its own, `cluster-announce-port` stands for the advertised port.
             true => {
                 let announced = announced_tls.and(number("cluster-announce-port"));

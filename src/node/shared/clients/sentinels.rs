@@ -90,12 +90,13 @@ pub(crate) fn begin(shared: &Arc<Shared>, settings: &Arc<SharedSettings>) -> io:
 }
 
 async fn ask_members(shared: &Shared, mut settings: Live) {
-    let sentinels = &shared.sentinels;
+    let sentinels = &shared.clients.sentinels;
     let mut pause = BACKOFF;
     loop {
         settings.refresh();
         let seen = sentinels.lock().clone();
-        for member in seen.iter().filter(|it| it.port.is_none() && it.boot != shared.boot) {
+        for member in seen.iter().filter(|it| it.port.is_none() && it.boot != shared.identity.boot)
+        {
             let port = port_at(&member.client_address, &Credentials::of(&settings)).await;
             if let Some(known) = sentinels.lock().iter_mut().find(|it| it.boot == member.boot) {
                 known.port = port;

@@ -23,7 +23,7 @@ pub(crate) fn write(shared: &Shared, reply: &mut Reply) {
     let is_member = shared.raft.member.load(Ordering::Relaxed) != 0;
     let hosts = if is_member { learned_hosts() } else { Vec::new() };
     reply.array(1 + 2 * hosts.len());
-    reply.bulk(shared.client_address.as_bytes());
+    reply.bulk(shared.identity.client_address.as_bytes());
     for (name, ip) in hosts {
         reply.bulk(name.as_bytes());
         reply.bulk(ip.to_string().as_bytes());

@@ -3,3 +3,13 @@
 pub(crate) mod bus;
 pub(crate) mod shard_backlog;
 pub(crate) mod sharding;
+
+use self::bus::Bus;
+use self::sharding::Sharding;
+
+/// This node's shard, and its links to the others.
+#[derive(Default)]
+pub(crate) struct Shards {
+    pub(crate) own: Sharding,
+    pub(crate) bus: Bus,
+}

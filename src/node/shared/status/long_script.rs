@@ -204,7 +204,7 @@ impl Overseer {
     }
 
     fn serve_if_overdue(&mut self, now: Duration) {
-        let state = &self.shared.long_script;
+        let state = &self.shared.jobs.long_script;
         if !state.has(TIMED) {
             state.0.fetch_or(TIMED, Relaxed);
             self.batch_began = now;
@@ -228,7 +228,7 @@ impl Overseer {
     }
 
     fn look(&mut self, running: Option<Running>) -> bool {
-        let script = &self.shared.long_script;
+        let script = &self.shared.jobs.long_script;
         let Some(Running { is_of_library, may_write }) = running else {
             self.seen = None;
             script.clear(SCRIPT | KILLED);
@@ -251,6 +251,6 @@ impl Overseer {
         }
         self.serve_if_overdue(now);
         self.seen = Some((began, uptime()));
-        self.shared.long_script.0.load(Relaxed) & KILLED != 0
+        self.shared.jobs.long_script.0.load(Relaxed) & KILLED != 0
     }
 }

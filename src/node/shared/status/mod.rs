@@ -7,6 +7,7 @@ pub(crate) mod backups;
 pub(crate) mod defrag_status;
 pub(crate) mod full_reports;
 pub(crate) mod importing;
+pub(crate) mod jobs;
 pub(crate) mod kept_snapshot;
 pub(crate) mod long_script;
 pub(crate) mod room_status;
@@ -308,17 +309,6 @@ impl NetStatus {
             pressure: ClientPressure::default(),
         }
     }
-}
-
-/// Set by whoever asks the node to stop, and read by the main thread, which stops it.
-#[derive(Default)]
-pub(crate) struct ExitRequest {
-    /// SHUTDOWN NOW: do not wait for other nodes.
-    pub(crate) stop_now: AtomicBool,
-    /// SHUTDOWN LEAVE: leave the cluster.
-    pub(crate) stop_leaves: AtomicBool,
-    /// Another survivor of a lost majority has recovered the cluster without this node.
-    pub(crate) left_behind: AtomicBool,
 }
 
 /// Counted by the net roles, shown by INFO.

@@ -151,11 +151,12 @@ fn seed(lines: &UserLines, setting: impl Fn(&'static str) -> String) -> Seed {
 /// RAFT.CLUSTER USERS: for each user that this node was started with and the cluster still has, its
 /// name, its configured rules and its current rules.
 pub(crate) fn write(shared: &Shared, settings: &SharedSettings, reply: &mut Output) {
-    let current = shared.bus.users();
-    let at_start = seed(&shared.users.lines, |name| settings.configured(name).unwrap_or_default());
+    let current = shared.shards.bus.users();
+    let at_start =
+        seed(&shared.clients.users.lines, |name| settings.configured(name).unwrap_or_default());
     let configured = Acl::seed(&at_start).unwrap_or_default();
     // A joining node may be replaying earlier users.
-    let is_current = current.is_seeded() && shared.state().refusal().is_none();
+    let is_current = current.is_seeded() && shared.lifecycle.state().refusal().is_none();
     let pairs = configured.users().filter_map(|it| Some([it, current.get(&it.name)?]));
     let pairs: Vec<_> = pairs.filter(|_| is_current).collect();
     reply.array(pairs.len());

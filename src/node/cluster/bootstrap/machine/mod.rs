@@ -9,6 +9,7 @@ use super::join::JoinPlan;
 use super::restore::FILE_MISSING;
 use super::search::{Goal, News};
 use crate::config::{HostPort, Start};
+use crate::node::shared::identity::Identity;
 use crate::node::shared::mail::admin::Admin;
 use crate::node::shared::mail::{Admission, JoinError, Listed, LoadFile};
 use crate::node::shared::settings::SharedSettings;
@@ -118,7 +119,7 @@ pub(crate) struct Bootstrap {
     is_observer: bool,
     /// A cluster that this node creates is to be a shard.
     is_shard: bool,
-    /// See [`Shared::may_succeed`].
+    /// See [`Identity::may_succeed`].
     may_succeed: bool,
     state: State,
 }
@@ -159,8 +160,8 @@ impl PendingInit {
 
 impl Bootstrap {
     pub(crate) fn new(shared: &Shared) -> Self {
-        let is_shard = shared.bus.options.is_some();
-        let Shared { boot, observer: is_observer, may_succeed, .. } = *shared;
+        let is_shard = shared.shards.bus.options.is_some();
+        let Identity { boot, observer: is_observer, may_succeed, .. } = shared.identity;
         Self { boot, is_observer, is_shard, may_succeed, state: State::Starting }
     }
 

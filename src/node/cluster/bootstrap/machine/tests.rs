@@ -3,6 +3,7 @@ use socket2::{Domain, Socket, Type};
 use super::*;
 use crate::engine::base::reply::Protocol;
 use crate::net::ring::Ring;
+use crate::node::shared::identity::Identity;
 use crate::node::shared::mail::ClientHandle;
 use crate::raft::OnTotalLoss;
 
@@ -18,8 +19,7 @@ fn admin() -> Admin {
 }
 
 fn machine() -> Bootstrap {
-    let text = String::new;
-    Bootstrap::new(&Shared::new(text(), OWN_BOOT, text(), text(), 1, text()))
+    Bootstrap::new(&Shared::new(Identity { boot: OWN_BOOT, ..Identity::for_test() }))
 }
 
 /// A machine in the state `Searching`, and what its search receives.

@@ -21,12 +21,12 @@ pub(crate) fn write(out: &mut Exposition, reports: &Reports<'_>, info: &Sections
     let (shared, sampling) = (&source.shared, source.sampling());
     let identity = [
         ("version", crate::VERSION),
-        ("name", &shared.slot),
+        ("name", &shared.identity.slot),
         ("member", &field(info, "raft_node_id").to_string()),
         ("cluster_id", &field(info, "raft_dbid").to_string()),
     ];
     out.family("mayfly_node_info", "This node's version, name and ids.").sample(&identity, 1);
-    state_flags(out, raft, shared.state(), info);
+    state_flags(out, raft, shared.lifecycle.state(), info);
     conditions(out, info);
     out.family("mayfly_leader_changes_total", "Leader changes seen by this node.")
         .value(sampling.leader_changes.load(Relaxed));

@@ -27,7 +27,7 @@ pub(crate) fn write(out: &mut Exposition, reports: &Reports<'_>, info: &Sections
     let labels: Vec<_> = names.into_iter().zip(values.iter().map(String::as_str)).collect();
     out.family("redis_instance_info", "The node as Redis clients see it.").sample(&labels, 1);
     out.family("redis_start_time_seconds", "When the process started, in Unix time.")
-        .value(shared.started_unix_ms / 1000);
+        .value(shared.identity.started_unix_ms / 1000);
     let slow = shared.observed.log(LogKind::Slow).len();
     out.family("redis_slowlog_length", "Entries in the slow log.").value(slow);
     databases(out, &reports.engine.databases);

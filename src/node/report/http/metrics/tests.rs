@@ -8,6 +8,7 @@ use crate::config::{DIRECTIVES, Settings};
 use crate::node::host::clock::Clock;
 use crate::node::report::http::Source;
 use crate::node::shared::Shared;
+use crate::node::shared::identity::Identity;
 use crate::node::shared::settings::SharedSettings;
 use crate::node::shared::stats::report::RaftReport;
 use crate::numbers::{Index, MemberId, Term};
@@ -17,7 +18,15 @@ use crate::raft::{RoleKind, Status};
 /// A node that presents itself as a replica while it is a follower.
 fn source() -> Source {
     let (client, peer) = ("127.0.0.1:5002".to_owned(), "127.0.0.1:15002".to_owned());
-    let shared = Shared::new("two".to_owned(), 2, client, peer, 5002, "one core".to_owned());
+    let shared = Shared::new(Identity {
+        slot: "two".to_owned(),
+        boot: 2,
+        client_address: client,
+        peer_address: peer,
+        port: 5002,
+        layout: "one core".to_owned(),
+        ..Identity::for_test()
+    });
     let mut settings = Settings::default();
     let follower_role = DIRECTIVES.iter().position(|it| it.name == "follower-role").unwrap();
     settings.preset(follower_role, "replica").unwrap();

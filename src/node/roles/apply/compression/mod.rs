@@ -40,6 +40,8 @@ use crate::node::memory::{Charge, Ledger};
 use crate::node::shared::Shared;
 use crate::node::shared::mail::payloads::transfer::Units;
 use crate::node::shared::mail::{Mailbox, ToApply, ToNet};
+use crate::node::shared::status::RaftStatus;
+use crate::node::shared::status::importing::Importing;
 use crate::numbers::Millis;
 use crate::sys::{self, codec, decoded};
 
@@ -124,10 +126,10 @@ impl Compression {
     }
 
     #[inline]
-    pub(crate) fn is_needed(&self, engine: &Engine, shared: &Shared) -> bool {
+    pub(crate) fn is_needed(&self, engine: &Engine, importing: &Importing) -> bool {
         engine.keyspace.may_use_compression()
             || self.data_bytes > 0
-            || shared.importing.needs_compression.load(Relaxed)
+            || importing.needs_compression.load(Relaxed)
     }
 
     /// The proposal was applied or aborted.
@@ -154,7 +156,7 @@ impl Compression {
             self.outcome = Some(outcome);
         }
         let leads = shared.raft.leads.load(Acquire);
-        let is_forced = shared.importing.needs_compression.load(Relaxed);
+        let is_forced = shared.jobs.importing.needs_compression.load(Relaxed);
         let is_enabled = leads && (keyspace.compresses_values() || is_forced);
         if !is_enabled {
             self.sweeper = Sweeper::default();
@@ -176,7 +178,7 @@ impl Compression {
                 is_forced,
                 has_memory_to_train: shared.ledger.can_spare(TRAINING_BYTES),
             };
-            if let Some(batch) = self.next_command(engine, shared, is_enabled, node) {
+            if let Some(batch) = self.next_command(engine, &shared.raft, is_enabled, node) {
                 self.is_proposing = true;
                 outbox.nets[0].send(ToNet::Compress(Box::new(Units { batch, count: 1 })));
             }
@@ -188,14 +190,14 @@ impl Compression {
     fn next_command(
         &mut self,
         engine: &Engine,
-        shared: &Shared,
+        status: &RaftStatus,
         is_enabled: bool,
         node: Circumstances,
     ) -> Option<Batch> {
         let keyspace = &engine.keyspace;
         // A transfer that paces writers would have to retain each value that is compressed.
         let is_paused =
-            shared.raft.paced_bytes.load(Relaxed) != usize::MAX && !keyspace.is_being_loaded();
+            status.paced_bytes.load(Relaxed) != usize::MAX && !keyspace.is_being_loaded();
         if is_enabled {
             self.sweeper.begin_if_due(engine, node);
         }
@@ -252,7 +254,7 @@ fn publish(is_behind: bool, shared: &Shared) {
     let published = &shared.apply.is_compression_behind;
     if published.load(Relaxed) != is_behind {
         published.store(is_behind, Relaxed);
-        let _known = shared.importing.lock();
-        shared.importing.news.notify_all();
+        let _known = shared.jobs.importing.lock();
+        shared.jobs.importing.news.notify_all();
     }
 }

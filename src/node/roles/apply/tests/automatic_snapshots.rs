@@ -8,8 +8,8 @@ use crate::node::shared::status::state::NodeState;
 /// A node of 256 MiB that has taken a snapshot of entry 1 in minute 3.
 fn start() -> Bench {
     let mut bench = Bench::with_ledger(Ledger::with_gauge(256 << 20, || 64 << 20));
-    bench.role.shared.set_state(NodeState::Up);
-    bench.role.shared.kept_snapshot.lock().is_automatic = true;
+    bench.role.shared.lifecycle.set_state(NodeState::Up);
+    bench.role.shared.jobs.kept_snapshot.lock().is_automatic = true;
     bench.send(writes(1, 10, b"v"));
     assert_eq!([2, 3].map(|minute| bench.kept_at(minute)), [None, Some(1)]);
     bench
@@ -26,7 +26,7 @@ impl Bench {
     fn kept_at(&mut self, minute: u64) -> Option<u64> {
         self.role.set_now(Now { monotonic_ms: minute * 60_000, unix_ms: 0 });
         self.settle();
-        let store = self.role.shared.kept_snapshot.lock();
+        let store = self.role.shared.jobs.kept_snapshot.lock();
         assert_eq!(store.skipped, 0);
         store.complete.as_ref().map(|it| it.index.0)
     }
@@ -62,7 +62,7 @@ fn it_is_kept_only_for_data_of_up_to_an_eighth_of_the_limit() {
 fn its_memory_is_promised_to_the_pools_and_freed_before_a_large_allocation() {
     let mut bench = start();
     let shared = Arc::clone(&bench.role.shared);
-    let (ledger, kept) = (&shared.ledger, &shared.kept_snapshot);
+    let (ledger, kept) = (&shared.ledger, &shared.jobs.kept_snapshot);
     let room = ledger.room(Pool::Clients);
     kept.lock().give_way(ledger, 0);
     assert_eq!(ledger.room(Pool::Clients), room + kept.lock().complete_bytes());

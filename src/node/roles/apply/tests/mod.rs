@@ -20,6 +20,7 @@ use crate::raft::{GiveUpReason, GivenUp};
 use crate::snapshot::{self, Reader};
 
 use super::*;
+use crate::node::shared::identity::Identity;
 
 mod automatic_snapshots;
 mod blocked_clients;
@@ -48,7 +49,13 @@ impl Bench {
         let (raft, to_raft) = flume::unbounded();
         let (net, to_net) = flume::unbounded();
         let text = |text: &str| text.to_owned();
-        let mut shared = Shared::new(text("a"), 1, text("a:1"), text("a:2"), 1, text("folded"));
+        let mut shared = Shared::new(Identity {
+            slot: text("a"),
+            client_address: text("a:1"),
+            peer_address: text("a:2"),
+            layout: text("folded"),
+            ..Identity::for_test()
+        });
         shared.ledger = ledger;
         let nets = vec![Mailbox::new(net, None)];
         let settings = Arc::new(SharedSettings::new(Settings::default(), None));

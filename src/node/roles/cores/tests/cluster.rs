@@ -21,6 +21,7 @@ use crate::node::host::clock::Clock;
 use crate::node::host::placement::{CorePlan, Layout, Roles};
 use crate::node::host::virtual_time::{self, Membership, Pause, Timeline};
 use crate::node::shared::Shared;
+use crate::node::shared::identity::Identity;
 use crate::node::shared::settings::SharedSettings;
 use crate::node::shared::status::state::{NodeEvent, NodeState};
 use crate::numbers::MemberId;
@@ -94,7 +95,13 @@ fn plan(node: &FreshNode, speeds: &Speeds, options: &[(&str, &str)]) -> Plan {
     let FreshNode { slot, boot, client_address, peer_address } = node.clone();
     let cores = speeds.cores().into_iter().map(|(roles, _)| CorePlan { cpu: None, roles });
     Plan {
-        shared: Arc::new(Shared::new(slot, boot, client_address, peer_address, 1, String::new())),
+        shared: Arc::new(Shared::new(Identity {
+            slot,
+            boot,
+            client_address,
+            peer_address,
+            ..Identity::for_test()
+        })),
         settings: Arc::new(SharedSettings::new(settings, None)),
         clock: Clock::start(),
         start: Start::Uninitialised,
@@ -105,7 +112,7 @@ fn plan(node: &FreshNode, speeds: &Speeds, options: &[(&str, &str)]) -> Plan {
 fn run_core(number: usize, plan: Plan, wiring: Wiring, start: Decision, timeline: &Timeline) {
     let (mut core, mut apply) = assemble(number, plan.layout.cores[number], plan, ring(), wiring);
     if let Some(raft) = &mut core.raft {
-        core.shared.report(NodeEvent::Joins);
+        core.shared.lifecycle.report(NodeEvent::Joins);
         raft.carry_out(start);
     }
     let core = core.share_with(apply.as_ref());
@@ -127,8 +134,9 @@ impl Cluster {
         for ((member, listeners), speeds) in members.iter().zip(listeners).zip(speeds) {
             cluster.add(seed, (plan(member, speeds, options), listeners), speeds, &members);
         }
-        let is_up =
-            |it: &Node| it.shared.state() == NodeState::Up && it.shared.level() == Level::HIGHEST;
+        let is_up = |it: &Node| {
+            it.shared.lifecycle.state() == NodeState::Up && it.shared.level() == Level::HIGHEST
+        };
         while !(cluster.nodes.iter().all(is_up) && cluster.nodes[0].shared.raft.leads.load(Relaxed))
         {
             cluster.wait();
@@ -159,7 +167,7 @@ impl Cluster {
             self.threads
                 .push(thread::Builder::new().stack_size(CORE_STACK_BYTES).spawn(body).unwrap());
         }
-        let address = plan.shared.client_address.parse().unwrap();
+        let address = plan.shared.identity.client_address.parse().unwrap();
         let end = self.threads.len() + 1;
         let threads = end - speeds.cores().len()..end;
         self.nodes.push(Node { address, shared: plan.shared, channels, threads });

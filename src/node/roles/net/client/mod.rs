@@ -316,8 +316,8 @@ impl Client {
     pub(crate) fn set_blocked(&mut self, is_blocked: bool, env: &Env) {
         match (std::mem::replace(&mut self.session.is_blocked, is_blocked), is_blocked) {
             _ if self.remote.is_some() => {}
-            (false, true) => drop(env.shared.clients.blocked.fetch_add(1, Relaxed)),
-            (true, false) => drop(env.shared.clients.blocked.fetch_sub(1, Relaxed)),
+            (false, true) => drop(env.shared.clients.counters.blocked.fetch_add(1, Relaxed)),
+            (true, false) => drop(env.shared.clients.counters.blocked.fetch_sub(1, Relaxed)),
             _ => {}
         }
     }

@@ -22,7 +22,7 @@ const MOVED: &[u8] = b"-MOVED ";
 pub(crate) fn other_port(session: &Session, env: &Env) -> Option<PortKind> {
     match session.local.port() {
         _ if session.face != ListenerKind::Data || session.local == socket::UNIX_ADDRESS => None,
-        port if port == env.shared.port => None,
+        port if port == env.shared.identity.port => None,
         port if port == env.settings.locks.keys().options.port => Some(PortKind::Tls),
         _ => Some(PortKind::Plain),
     }
@@ -65,24 +65,24 @@ pub(crate) fn translate_all(
 /// there. The clients of a single shard need not support Redis Cluster.
 pub(crate) fn leader_for(session: &Session, env: &Env) -> Option<String> {
     let shared = &env.shared;
-    let has_other_shards = match shared.sharding.get() {
+    let has_other_shards = match shared.shards.own.get() {
         Some(shard) => shard.view().others().next().is_some(),
-        None => {
-            shared.bus.options.as_ref().is_some_and(|options| match &options.initial_shards[..] {
+        None => shared.shards.bus.options.as_ref().is_some_and(|options| {
+            match &options.initial_shards[..] {
                 [] => !options.seeds.is_empty(),
                 names => names.iter().any(|name| *name != options.name),
-            })
-        }
+            }
+        }),
     };
     let is_plain = || !session.is_direct && env.settings.shared().get("plain-clients") == "yes";
     if !has_other_shards || !session.authenticated || is_plain() {
         return None;
     }
     let leader = match shared.raft.member.load(Relaxed) {
-        0 => shared.sentinels.join_leader(),
-        _ => shared.sharding.other_leader(),
+        0 => shared.clients.sentinels.join_leader(),
+        _ => shared.shards.own.other_leader(),
     }?;
-    let has_port = |kind| shared.profiles.translate(&leader, kind).is_some();
+    let has_port = |kind| shared.clients.profiles.translate(&leader, kind).is_some();
     session.other_port.is_none_or(has_port).then_some(leader)
 }
 

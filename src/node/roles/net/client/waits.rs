@@ -271,7 +271,7 @@ impl Waits {
         queue.insert(at, Waiter { connection: client.connection, deadline });
         self.len += 1;
         if cause == Cause::Pause {
-            env.shared.clients.blocked.fetch_add(1, Relaxed);
+            env.shared.clients.counters.blocked.fetch_add(1, Relaxed);
         }
     }
 
@@ -307,7 +307,7 @@ impl Waits {
         queue.remove(at);
         self.len -= 1;
         if cause == Cause::Pause {
-            env.shared.clients.blocked.fetch_sub(1, Relaxed);
+            env.shared.clients.counters.blocked.fetch_sub(1, Relaxed);
         }
     }
 

@@ -48,7 +48,7 @@ pub(crate) fn protected_mode_denies(session: &Session, users: &Users, env: &Env)
 
 /// Sends an error and closes the connection.
 pub(crate) fn reject(ring: &mut Ring, connection: Connection, error: &str, env: &Env) {
-    env.shared.clients.rejected.fetch_add(1, Relaxed);
+    env.shared.clients.counters.rejected.fetch_add(1, Relaxed);
     if let Some(output) = ring.output(connection) {
         output.extend_from_slice(format!("-{error}\r\n").as_bytes());
     }

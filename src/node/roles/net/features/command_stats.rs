@@ -152,7 +152,7 @@ impl CommandStats {
             return;
         }
         self.next_sample_ms = now_ms + SAMPLE_MS;
-        let clients = &env.shared.clients;
+        let clients = &env.shared.clients.counters;
         let sums = Sums {
             commands: clients.commands.load(Relaxed),
             input_bytes: clients.input_bytes.load(Relaxed),

@@ -82,7 +82,7 @@ impl Confirmations {
         env: &Env,
     ) -> Vec<(Connection, Outcome)> {
         self.pending.retain(|change| clients.get(change.connection).is_some());
-        let others = env.shared.other_members.get();
+        let others = env.shared.clients.other_members.get();
         self.pending.iter_mut().for_each(|change| change.skip_members(&others, env));
         let now_ms = env.now.monotonic_ms;
         let timeout_ms = election_ms(env) + env.settings.no_leader_timeout.as_millis() as Millis;
@@ -126,7 +126,7 @@ impl Change {
 }
 
 fn all_members(env: &Env) -> Vec<MemberId> {
-    env.shared.other_members.get().iter().map(|it| it.id).chain([own_id(env)]).collect()
+    env.shared.clients.other_members.get().iter().map(|it| it.id).chain([own_id(env)]).collect()
 }
 
 fn election_ms(env: &Env) -> Millis {

@@ -31,7 +31,7 @@ pub(crate) fn send(message: &NodeMessage, to: &[MemberId], pass: &mut Pass, env:
 
 /// Proposes a message for all reachable members.
 pub(crate) fn broadcast(message: &NodeMessage, pass: &mut Pass, env: &Env) {
-    let others = env.shared.other_members.get();
+    let others = env.shared.clients.other_members.get();
     let to: Vec<_> = others.iter().filter(|it| it.is_reachable).map(|it| it.id).collect();
     if !to.is_empty() && env.is_serving() {
         send(message, &to, pass, env);

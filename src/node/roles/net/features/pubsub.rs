@@ -67,7 +67,7 @@ pub(crate) fn collect_changes(client: &mut Client, pass: &mut Pass, env: &Env) -
     let before = std::mem::replace(&mut client.session.subscriptions.counted_bytes, bytes);
     env.shared.net.subscription_bytes.fetch_add(bytes.wrapping_sub(before), Relaxed);
     client.recount();
-    let subscribed = &env.shared.clients.subscribed;
+    let subscribed = &env.shared.clients.counters.subscribed;
     match (before > 0, bytes > 0) {
         (false, true) => subscribed.fetch_add(1, Relaxed),
         (true, false) => subscribed.fetch_sub(1, Relaxed),
@@ -76,7 +76,7 @@ pub(crate) fn collect_changes(client: &mut Client, pass: &mut Pass, env: &Env) -
     if before == 0 {
         client.session.subscriptions.since_ms = env.now.monotonic_ms;
     }
-    env.shared.bus.miscounted_until_ms.store(env.now.monotonic_ms + COPY_MS, Relaxed);
+    env.shared.shards.bus.miscounted_until_ms.store(env.now.monotonic_ms + COPY_MS, Relaxed);
     let subscriber = env.subscriber(client.connection);
     client.session.subscriptions.ending.take_if(|_| client.outstanding == 0);
     if client.session.subscriptions.ending.is_some() {
@@ -100,7 +100,8 @@ pub(crate) fn collect_changes(client: &mut Client, pass: &mut Pass, env: &Env) -
 
 /// Makes the client's next reply, and its push messages, wait until its changes are counted.
 pub(crate) fn await_report(client: &mut Client, pass: &mut Pass, env: &Env) {
-    if env.shared.state() != NodeState::QuorumLost || client.session.subscriptions.ending.is_some()
+    if env.shared.lifecycle.state() != NodeState::QuorumLost
+        || client.session.subscriptions.ending.is_some()
     {
         pass.add_canned(client, &[]);
         pass.pending.defers_pushes = true;
@@ -243,7 +244,7 @@ pub(crate) fn close_subscribers(ring: &mut Ring, clients: &Clients, reason: &str
 pub(crate) fn close_if_cut_off(ring: &mut Ring, clients: &Clients, env: &Env) {
     if !env.is_serving() {
         close_subscribers(ring, clients, "this node is not serving a cluster");
-    } else if env.shared.state() == NodeState::QuorumLost {
+    } else if env.shared.lifecycle.state() == NodeState::QuorumLost {
         let timeout_ms = env.settings.no_leader_timeout.as_millis() as u64;
         let overdue = clients.iter().filter(|Client { session, .. }| {
             session.face == ListenerKind::Data

@@ -24,7 +24,7 @@ pub(crate) fn catch_up(client: &mut Client, request: &Request, pass: &mut Pass, 
         false => (&mut pass.writes, Source::Entry),
     };
     // In a whole database, DBSIZE would work on only one shard.
-    match env.shared.sharding.get().is_some_and(|shard| shard.layout().is_plain()) {
+    match env.shared.shards.own.get().is_some_and(|shard| shard.layout().is_plain()) {
         true => batch.push(command_id(b"raft.shard"), 0, &[b"STATE"]),
         false => batch.push(command_id(b"dbsize"), 0, &[]),
     }

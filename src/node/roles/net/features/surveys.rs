@@ -137,7 +137,7 @@ impl Surveys {
 impl PendingSurvey {
     /// The members to wait for. One that is down or still joining serves no clients.
     fn respondents(&self, env: &Env) -> Vec<MemberId> {
-        let others = env.shared.other_members.get().into_iter();
+        let others = env.shared.clients.other_members.get().into_iter();
         let others = others.filter(|it| it.is_reachable && it.may_serve).map(|it| it.id);
         // Only a commit shows that the others are down, and not this node cut off.
         let has_effect =
@@ -172,7 +172,7 @@ impl PendingSurvey {
             }
             // A member that is down acts on these when it catches up.
             Survey::Kill(..) | Survey::Unpause => {
-                others = env.shared.other_members.get().iter().map(|it| it.id).collect();
+                others = env.shared.clients.other_members.get().iter().map(|it| it.id).collect();
             }
             _ => {}
         }
@@ -240,9 +240,9 @@ pub(crate) fn run(ring: &mut Ring, survey: &Survey, clients: &mut Clients, env: 
             }
         }
         Survey::Pause { timeout_ms, paused } => {
-            env.shared.pause.begin(now_ms.saturating_add(*timeout_ms), *paused, now_ms);
+            env.shared.clients.pause.begin(now_ms.saturating_add(*timeout_ms), *paused, now_ms);
         }
-        Survey::Unpause => env.shared.pause.end(),
+        Survey::Unpause => env.shared.clients.pause.end(),
         Survey::Monitor => {}
     }
     response

@@ -34,8 +34,8 @@ pub(crate) fn report_change(client: &mut Client, env: &Env) {
     if let Some(terms) = client.session.take_tracking_change() {
         let is_counted = terms.is_some() && client.remote.is_none();
         match (std::mem::replace(&mut client.tracker.is_counted, is_counted), is_counted) {
-            (false, true) => drop(env.shared.clients.tracking.fetch_add(1, Relaxed)),
-            (true, false) => drop(env.shared.clients.tracking.fetch_sub(1, Relaxed)),
+            (false, true) => drop(env.shared.clients.counters.tracking.fetch_add(1, Relaxed)),
+            (true, false) => drop(env.shared.clients.counters.tracking.fetch_sub(1, Relaxed)),
             _ => {}
         }
         // The remote sessions of a plain client track its keys.
@@ -77,7 +77,7 @@ pub(crate) fn deliver(
 fn forward(client: &Client, invalidation: Option<&Invalidation>, pass: &mut Pass, env: &Env) {
     let Some((member, target)) = client.session.remote_target() else { return };
     let tracker = env.subscriber(client.connection);
-    if env.shared.other_members.get().iter().all(|other| other.id != member) {
+    if env.shared.clients.other_members.get().iter().all(|other| other.id != member) {
         return report_broken(tracker, env);
     }
     if pass.is_congested(env) {

@@ -77,7 +77,7 @@ impl Users {
         let until_ms = env.shared.raft.current_until_ms.load(Acquire);
         let advances = until_ms > env.current_until_ms
             && !self.has_unchecked_logins
-            && env.shared.bus.users() == self.replicated;
+            && env.shared.shards.bus.users() == self.replicated;
         if advances { until_ms } else { until_ms.min(env.current_until_ms) }
     }
 
@@ -261,7 +261,7 @@ fn has_unconfirmed_requests(client: &Client, env: &Env) -> bool {
 }
 
 fn seed(env: &Env) -> Seed {
-    env.shared.users.seed(&env.settings.requirepass, env.settings.acl_all_channels)
+    env.shared.clients.users.seed(&env.settings.requirepass, env.settings.acl_all_channels)
 }
 
 fn configured_users(env: &Env) -> Arc<Acl> {

@@ -45,7 +45,7 @@ impl Forwarding {
             [_, action, names @ ..] if is_keyword(action, "DELUSER") => {
                 after.remove_users(names).is_ok()
             }
-            _ => read_file(&env.shared.users.file).is_ok_and(|lines| {
+            _ => read_file(&env.shared.clients.users.file).is_ok_and(|lines| {
                 let lines = with_default_user(lines, users, settings);
                 lines.iter().for_each(|(name, rules)| added.note(name, rules));
                 after.replace_users(&lines).is_ok()

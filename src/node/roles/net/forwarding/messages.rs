@@ -23,14 +23,14 @@ pub(crate) fn serve(arguments: &[&[u8]], env: &Env) -> Result<Vec<u8>, CommandEr
         [id, index] => (id, Some(parse(index).ok_or(CommandError::Syntax)?)),
         _ => return Err(CommandError::Syntax),
     };
-    let shard = env.shared.sharding.get().ok_or(Refusal::NotSharded)?;
+    let shard = env.shared.shards.own.get().ok_or(Refusal::NotSharded)?;
     if id != cluster_id(shard.view().own()).as_bytes() {
         return Err(Refusal::WrongCluster.into());
     }
     if !can_serve(env) || env.is_isolated() {
         return Err(CommandError::text("LOADING this node may lack the latest messages"));
     }
-    let backlog = &env.shared.bus.backlog;
+    let backlog = &env.shared.shards.bus.backlog;
     Ok(build(|reply| {
         let Some((gap, entries)) = after.map(|index| backlog.read_after(index)) else {
             return reply.integer(backlog.index_before(backlog.end()) as i64);
@@ -61,7 +61,7 @@ pub(super) fn publish(
 ) {
     let counts_here = topology.resolve(Target::Slot(slot)) != Some(topology.own)
         && (queue.is_empty()
-            || env.now.monotonic_ms < env.shared.bus.miscounted_until_ms.load(Relaxed));
+            || env.now.monotonic_ms < env.shared.shards.bus.miscounted_until_ms.load(Relaxed));
     queue.push(Target::Slot(slot), Kind::Write, argv);
     if counts_here {
         let count = [b"RAFT.SHARD", &b"RECEIVERS"[..], argv[0], argv[1]];

@@ -44,7 +44,7 @@ const TOO_OLD: &str =
 
 /// Whether other nodes should forward to this one.
 pub(super) fn can_serve(env: &Env) -> bool {
-    matches!(env.shared.state(), NodeState::Up | NodeState::Stopping)
+    matches!(env.shared.lifecycle.state(), NodeState::Up | NodeState::Stopping)
         && !env.shared.raft.is_stale.load(Relaxed)
 }
 
@@ -177,7 +177,9 @@ impl Forwarding {
             }
             [INVALIDATE] => return Ok(FLUSH.to_vec()),
             [PING] if may_run => return Ok(build(Reply::ok)),
-            [CATCH_UP] if let Some(text) = env.shared.state().refusal().filter(|_| may_run) => {
+            [CATCH_UP]
+                if let Some(text) = env.shared.lifecycle.state().refusal().filter(|_| may_run) =>
+            {
                 return Ok(error(text));
             }
             [CATCH_UP] if may_run => {

@@ -78,7 +78,7 @@ pub(crate) fn check(
     if session.monitors && spec.flags.intersects(on_data) {
         return Some(CommandError::text("ERR Replica can't interact with the keyspace"));
     }
-    if spec.is_write() && shared.importing.refuses_writes() {
+    if spec.is_write() && shared.jobs.importing.refuses_writes() {
         return Some(refusal_while_importing(env));
     }
     if runs_here
@@ -96,7 +96,7 @@ pub(crate) fn check(
 /// A cold start imports its backup, and clients retry only if they get `LOADING`.
 #[cold]
 fn refusal_while_importing(env: &Env) -> CommandError {
-    env.shared.state().refusal().map_or(CommandError::ReadOnly, CommandError::text)
+    env.shared.lifecycle.state().refusal().map_or(CommandError::ReadOnly, CommandError::text)
 }
 
 #[cold]
@@ -141,14 +141,14 @@ fn refusal_of_shard_command(session: &Session, argv: &[&[u8]], env: &Env) -> Opt
         && session.forwarded_for.is_none()
         && env.settings.locks.keys().demands_proof();
     (is_unproven && !is_for_operators(argv))
-        .then(|| commands::unproven(session, &env.shared, env.now.monotonic_ms))
+        .then(|| commands::unproven(session, &env.shared.refusals, env.now.monotonic_ms))
 }
 
 /// Whether this RAFT.SHARD looks for a shard that used to have this node's address. A denied login
 /// would make the sender think that it is back, and redirect clients here.
 fn is_misdirected_probe(argv: &[&[u8]], env: &Env) -> bool {
     let [_, b"DIGEST", cluster] = argv else { return false };
-    let own = env.shared.sharding.get().map(|it| it.view().own().incarnation.cluster);
+    let own = env.shared.shards.own.get().map(|it| it.view().own().incarnation.cluster);
     env.is_serving() && own.is_none_or(|own| format!("{own:032x}").as_bytes() != *cluster)
 }
 
@@ -195,8 +195,9 @@ fn refusal_by_handler(
             Some(refusal)
         }
         _ => {
-            let refusal = env.shared.state().refusal()?;
-            let enrolls = spec.name == SHARD_COMMAND && env.shared.bus.is_enrolling.load(Relaxed);
+            let refusal = env.shared.lifecycle.state().refusal()?;
+            let enrolls =
+                spec.name == SHARD_COMMAND && env.shared.shards.bus.is_enrolling.load(Relaxed);
             (needs_cluster(spec, argv) && !enrolls).then(|| CommandError::text(refusal))
         }
     }
@@ -206,7 +207,7 @@ fn refusal_by_handler(
 pub(crate) fn awaits_stalled_leader(spec: &'static CommandSpec, argv: &[&[u8]], env: &Env) -> bool {
     let is_exec = matches!(spec.handler, Handler::Session(SessionCommand::Exec));
     let is_local = !env.settings.quorum_reads && spec.only_reads(argv.get(1));
-    env.shared.long_script.is_stalled(Stall::Leader)
+    env.shared.jobs.long_script.is_stalled(Stall::Leader)
         && (is_exec || needs_cluster(spec, argv) && !is_local)
 }
 
@@ -225,7 +226,7 @@ pub(crate) fn needs_cluster(spec: &'static CommandSpec, argv: &[&[u8]]) -> bool 
 /// Redis, it waits in its connection instead, and then either runs or gets `BUSY`.
 pub(crate) fn awaits_slow_batch(spec: &'static CommandSpec, argv: &[&[u8]], env: &Env) -> bool {
     let is_exec = matches!(spec.handler, Handler::Session(SessionCommand::Exec));
-    env.shared.long_script.is_slow() && (is_exec || needs_cluster(spec, argv))
+    env.shared.jobs.long_script.is_slow() && (is_exec || needs_cluster(spec, argv))
 }
 
 /// Whether the command is SCRIPT KILL or FUNCTION KILL.

@@ -193,7 +193,7 @@ impl Gate {
     /// Whether all requests must pass [`Self::check_disruptions`].
     #[inline(always)]
     fn is_disrupted(&self, env: &Env) -> bool {
-        self.pause.is_active() | self.sharding.is_active() | env.shared.long_script.is_slow()
+        self.pause.is_active() | self.sharding.is_active() | env.shared.jobs.long_script.is_slow()
     }
 
     /// A request is redirected if the node is about to stop. It waits if it is paused, its slot is
@@ -247,7 +247,7 @@ impl Gate {
             Transaction::check(spec, &argv[1..])?;
             self.sharding.check_queued(transaction, id, argv)?;
         }
-        if env.shared.long_script.is_busy() && admit_while_busy(spec, argv, env)? {
+        if env.shared.jobs.long_script.is_busy() && admit_while_busy(spec, argv, env)? {
             return Ok(Some(Action::Kill { has_killed: true }));
         }
         Ok(None)
@@ -266,7 +266,7 @@ impl Gate {
         // In a pass, a kill could end up waiting for the very script that it is meant for.
         if admission::is_kill(spec, argv) && client.session.transaction.is_none() {
             let waited_ms = env.now.monotonic_ms.saturating_sub(client.session.active_at_ms);
-            return match env.shared.long_script.may_turn_slow(waited_ms) {
+            return match env.shared.jobs.long_script.may_turn_slow(waited_ms) {
                 true => Err(Cause::SlowBatch.into()),
                 false => Ok(Some(Action::Kill { has_killed: false })),
             };
@@ -286,7 +286,7 @@ impl Gate {
 /// script.
 #[cold]
 fn admit_while_busy(spec: &'static CommandSpec, argv: &[&[u8]], env: &Env) -> Verdict<bool> {
-    match env.shared.long_script.answer(spec, argv).transpose()? {
+    match env.shared.jobs.long_script.answer(spec, argv).transpose()? {
         None if admission::awaits_stalled_leader(spec, argv, env) => Err(STALLED.into()),
         killed => Ok(killed.is_some()),
     }
@@ -356,5 +356,5 @@ fn needs_barrier(client: &Client, command: NodeCommand, argv: &[&[u8]], pass: &P
 #[inline]
 fn is_backpressured(client: &Client, pass: &Pass, waits: &Waits, env: &Env) -> bool {
     (pass.is_congested(env) || waits.has_earlier(Cause::Backpressure))
-        && (client.outstanding > 0 || !env.shared.long_script.is_refusing())
+        && (client.outstanding > 0 || !env.shared.jobs.long_script.is_refusing())
 }

@@ -28,7 +28,7 @@ pub(crate) struct ClientPause {
 impl ClientPause {
     #[inline]
     pub(crate) fn refresh(&mut self, env: &Env) {
-        self.paused = env.shared.pause.at(env.now.monotonic_ms, &env.shared.raft.log_ms);
+        self.paused = env.shared.clients.pause.at(env.now.monotonic_ms, &env.shared.raft.log_ms);
     }
 
     #[inline]
@@ -39,13 +39,13 @@ impl ClientPause {
     /// Whether paused commands resume, either to run or to be refused.
     #[inline]
     pub(crate) fn has_ended(&self, env: &Env) -> bool {
-        !self.is_active() || env.shared.pause.refuses_writes()
+        !self.is_active() || env.shared.clients.pause.refuses_writes()
     }
 
     /// Whether a write that has already started must fail instead of waiting.
     #[inline]
     pub(crate) fn fails_writes(&self, env: &Env) -> bool {
-        env.shared.pause.refuses_writes() || self.is_final && self.is_active()
+        env.shared.clients.pause.refuses_writes() || self.is_final && self.is_active()
     }
 
     /// The error for a write that the final backup would lack.
@@ -56,7 +56,7 @@ impl ClientPause {
         argv: &[&[u8]],
         env: &Env,
     ) -> Option<CommandError> {
-        (env.shared.pause.refuses_writes() && self.applies_to(client, spec, argv))
+        (env.shared.clients.pause.refuses_writes() && self.applies_to(client, spec, argv))
             .then_some(SHUTTING_DOWN)
     }
 

@@ -29,7 +29,7 @@ pub(crate) struct Publishers {
 impl Publishers {
     #[inline]
     pub(crate) fn refresh(&mut self, env: &Env) {
-        self.is_active = env.shared.bus.publishing_nodes.load(Relaxed) > 0;
+        self.is_active = env.shared.shards.bus.publishing_nodes.load(Relaxed) > 0;
     }
 
     #[inline(never)]
@@ -40,7 +40,7 @@ impl Publishers {
         (pass, waits): (&Pass, &Waits),
         env: &Env,
     ) -> Verdict {
-        let notifies = env.shared.bus.forwards_notifications.load(Relaxed);
+        let notifies = env.shared.shards.bus.forwards_notifications.load(Relaxed);
         let may_publish = |it: &CommandSpec| {
             it.forward == Forward::Message || it.runs_script() || notifies && it.is_write()
         };
@@ -70,12 +70,13 @@ impl Publishers {
         if unanswered == 0 || pass.written_bytes() - unanswered > self.last_at {
             self.in_flight_bytes = 0;
         }
-        let roles = shared.bus.publishing_nodes.load(Relaxed) * env.mailboxes.nets.len();
+        let roles = shared.shards.bus.publishing_nodes.load(Relaxed) * env.mailboxes.nets.len();
         let bytes_max = shared.ledger.pools().shard_backlog();
-        4 * roles * self.in_flight_bytes <= bytes_max && !shared.bus.backlog.is_backed_up(bytes_max)
+        4 * roles * self.in_flight_bytes <= bytes_max
+            && !shared.shards.bus.backlog.is_backed_up(bytes_max)
             || roles == 0
             || env.is_isolated()
             || !env.is_serving()
-            || shared.long_script.is_busy()
+            || shared.jobs.long_script.is_busy()
     }
 }

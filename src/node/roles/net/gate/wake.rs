@@ -20,7 +20,7 @@ impl Wake<'_> {
     /// Whether the first client in a queue resumes now.
     pub(crate) fn resumes(self, cause: Cause, first: Waiter) -> bool {
         let Self { gate, pass, forwarding, env } = self;
-        let engine = &env.shared.long_script;
+        let engine = &env.shared.jobs.long_script;
         match cause {
             Cause::Yield => true,
             Cause::Overrun | Cause::SlotMoving | Cause::Redirect | Cause::UploadRoom => {

@@ -43,7 +43,7 @@ impl Attachments {
         let complete = client.partial_argument.take_if(|partial| partial.fill(&mut bytes));
         let Some(PartialArgument { start, buffer, .. }) = complete else { return false };
         self.created += 1;
-        let process = u128::from(env.shared.boot as u64) << 64;
+        let process = u128::from(env.shared.identity.boot as u64) << 64;
         let number = u64::from(env.stream) << 48 | self.created;
         let id = AttachmentId(process | u128::from(number));
         client.parse.put_long(start, Attachment { id, buffer: buffer.into() });

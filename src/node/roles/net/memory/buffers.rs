@@ -50,7 +50,7 @@ impl BufferLimits {
     pub(crate) fn close_at_hard_limit(&self, ring: &mut Ring, client: &Client, env: &Env) {
         let id = client.session.id;
         log::warn!("closing client {id}: hard client-output-buffer-limit exceeded");
-        env.shared.clients.output_limit_closed.fetch_add(1, Relaxed);
+        env.shared.clients.counters.output_limit_closed.fetch_add(1, Relaxed);
         ring.close(client.connection);
     }
 
@@ -106,7 +106,7 @@ fn sweep(ring: &mut Ring, clients: &mut Clients, env: &Env) -> BufferSizes {
             log::warn!(
                 "closing client {id}: soft client-output-buffer-limit exceeded for too long"
             );
-            env.shared.clients.output_limit_closed.fetch_add(1, Relaxed);
+            env.shared.clients.counters.output_limit_closed.fetch_add(1, Relaxed);
             ring.close(client.connection);
         } else if client.closing == Closing::AfterReplies
             && queued > 0

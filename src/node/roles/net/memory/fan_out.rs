@@ -283,7 +283,7 @@ fn deliver_to(
     if limit.hard > 0 && queued as u64 > limit.hard {
         let id = client.session.id;
         log::warn!("closing subscriber {id}: hard client-output-buffer-limit exceeded");
-        env.shared.clients.output_limit_closed.fetch_add(1, Relaxed);
+        env.shared.clients.counters.output_limit_closed.fetch_add(1, Relaxed);
         client.session.subscriptions.clear();
         client.disconnect(ring);
         pubsub::collect_changes(client, pass, env);
@@ -313,7 +313,7 @@ pub(crate) fn deliver_monitored(
         if lines.is_empty() || limit.hard > 0 && queued as u64 > limit.hard {
             let id = client.session.id;
             log::warn!("closing client {id}: it cannot keep up with the output of MONITOR");
-            memory.env.shared.clients.output_limit_closed.fetch_add(1, Relaxed);
+            memory.env.shared.clients.counters.output_limit_closed.fetch_add(1, Relaxed);
             client.disconnect(ring);
         }
         memory.check_growth(ring);

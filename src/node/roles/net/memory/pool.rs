@@ -121,7 +121,7 @@ pub(crate) fn has_room(bytes: usize, env: &Env) -> bool {
 }
 
 fn exceeds_setting(added: usize, env: &Env) -> bool {
-    let total = || env.shared.clients.buffer_bytes.load(Relaxed) + added as u64;
+    let total = || env.shared.clients.counters.buffer_bytes.load(Relaxed) + added as u64;
     env.settings.maxmemory_clients.is_some_and(|max| total() > max)
 }
 
@@ -255,7 +255,7 @@ impl ClientMemory<'_> {
         let bytes = self.clients.bytes() + ring.metered_bytes();
         let before = std::mem::replace(&mut self.pool.client_bytes, bytes);
         let change = (bytes as u64).wrapping_sub(before as u64);
-        self.env.shared.clients.buffer_bytes.fetch_add(change, Relaxed);
+        self.env.shared.clients.counters.buffer_bytes.fetch_add(change, Relaxed);
         let others = self.pool.reused_bytes + self.pass.unanswered_read_bytes();
         self.pool.charge.set(bytes - ring.lent_bytes() + others);
     }
@@ -494,7 +494,7 @@ fn disconnect(ring: &mut Ring, client: &mut Client, bytes: usize, cause: &str, e
             client.queued_bytes(ring),
             session.subscriptions.bytes(),
         );
-        env.shared.clients.evicted.fetch_add(1, Relaxed);
+        env.shared.clients.counters.evicted.fetch_add(1, Relaxed);
     }
     client.disconnect(ring);
 }

@@ -154,6 +154,6 @@ pub(crate) fn disconnect(ring: &mut Ring, client: &mut Client, env: &Env) {
         session.shown(session.peer),
         client.input_bytes() + session.queued_bytes()
     );
-    env.shared.clients.query_limit_closed.fetch_add(1, Relaxed);
+    env.shared.clients.counters.query_limit_closed.fetch_add(1, Relaxed);
     client.disconnect(ring);
 }

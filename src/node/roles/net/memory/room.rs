@@ -290,7 +290,7 @@ fn can_propose(env: &Env) -> bool {
         && env.leaderless_ms.is_none()
         && !env.shared.raft.is_stale.load(Relaxed)
         && !env.shared.apply.waits_for_memory.load(Relaxed)
-        && !env.shared.long_script.is_refusing()
+        && !env.shared.jobs.long_script.is_refusing()
 }
 
 /// Nothing is evicted for a request that is going to be cut off.

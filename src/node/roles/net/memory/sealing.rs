@@ -28,7 +28,8 @@ pub(crate) enum Sealing {
 impl Sealing {
     pub(crate) fn now(env: &Env) -> Self {
         let (usage, net) = (env.shared.memory_usage(0), &env.shared.net);
-        let count = env.shared.clients.connected.load(Relaxed) + net.remote_sessions.load(Relaxed);
+        let count =
+            env.shared.clients.counters.connected.load(Relaxed) + net.remote_sessions.load(Relaxed);
         match usage.room() {
             room if room > count * AMPLE_BYTES => Self::None,
             0 if net.pressure.output_bytes() > usage.backlog_min() => Self::All,

@@ -46,7 +46,7 @@ impl Window {
     pub(crate) fn adjust(&mut self, ring: &mut Ring, clients: &Clients, env: &Env) {
         let (ledger, now_ms) = (&env.shared.ledger, env.now.monotonic_ms);
         let remote = env.shared.net.remote_sessions.load(Relaxed);
-        let count = (env.shared.clients.connected.load(Relaxed) + remote).max(1);
+        let count = (env.shared.clients.counters.connected.load(Relaxed) + remote).max(1);
         let nets = env.mailboxes.nets.len();
         let of_two_passes = 2 * RING_BYTES as usize * nets;
         let size = ledger.pools().size(Pool::Clients) as usize;

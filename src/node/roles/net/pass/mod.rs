@@ -431,7 +431,7 @@ impl Pass {
         self.has_lease = env.shared.raft.has_lease.load(Relaxed);
         let processed = std::mem::take(&mut self.processed);
         if processed > 0 {
-            env.shared.clients.commands.fetch_add(processed, Relaxed);
+            env.shared.clients.counters.commands.fetch_add(processed, Relaxed);
         }
         let has_independent = !self.independent.steps.is_empty();
         let has_others = !self.pending.steps.is_empty();

@@ -89,8 +89,8 @@ pub(crate) fn compress(units: &Units, pass: &mut Pass, env: &Env) {
 
 /// Proposes commands that were read from the source of an import.
 pub(crate) fn import(units: &Units, pass: &mut Pass, env: &Env) {
-    if !env.is_serving() && !env.shared.importing.is_loading() {
-        return env.shared.importing.note_given_up();
+    if !env.is_serving() && !env.shared.jobs.importing.is_loading() {
+        return env.shared.jobs.importing.note_given_up();
     }
     pass.writes.append(&units.batch);
     pass.pending.imports = true;

@@ -108,8 +108,8 @@ impl ClientReplies<'_> {
     pub(crate) fn send_to(&self, ring: &mut Ring, client: &Client, env: &Env) {
         match client.session.other_port {
             _ if client.session.replies.are_dropped() => {}
-            Some(kind) if env.shared.sharding.changes() > 0 => {
-                self.send_translated(ring, client.connection, kind, &env.shared.profiles);
+            Some(kind) if env.shared.shards.own.changes() > 0 => {
+                self.send_translated(ring, client.connection, kind, &env.shared.clients.profiles);
             }
             _ => self.send(ring, client.connection),
         }

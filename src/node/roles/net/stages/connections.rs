@@ -53,8 +53,8 @@ impl NetRole {
             address.ok().and_then(|address| socket::address_of(&address)).unwrap_or(UNKNOWN_ADDRESS)
         };
         let (peer, local) = (address(socket.peer_addr()), address(socket.local_addr()));
-        env.shared.clients.accepted.fetch_add(1, Relaxed);
-        let connected = env.shared.clients.connected.fetch_add(1, Relaxed) + 1;
+        env.shared.clients.counters.accepted.fetch_add(1, Relaxed);
+        let connected = env.shared.clients.counters.connected.fetch_add(1, Relaxed) + 1;
         if let Err(error) = socket::set_keepalive(&socket, env.settings.tcp_keepalive) {
             log::debug!("cannot set TCP keepalive; the client may have disconnected: {error}");
         }
@@ -90,7 +90,7 @@ impl NetRole {
         // Where a handshake may follow, protected mode waits for the first bytes.
         let is_denied = is_plain && access::protected_mode_denies(&session, &self.users, env);
         if is_over_limit || is_denied {
-            env.shared.clients.connected.fetch_sub(1, Relaxed);
+            env.shared.clients.counters.connected.fetch_sub(1, Relaxed);
         }
         if is_denied {
             let error = if is_over_limit { reserve::MAX_CLIENTS } else { access::PROTECTED_MODE };
@@ -220,7 +220,7 @@ impl NetRole {
         let env = &self.env;
         client.session.subscriptions.clear();
         replicas::on_closed(&client, env);
-        commands::end_monitor(&mut client.session, &env.shared);
+        commands::end_monitor(&mut client.session, &env.shared.observed);
         client.session.stop_tracking();
         pubsub::collect_changes(&mut client, &mut self.pass, env);
         tracking::report_change(&mut client, env);
@@ -241,7 +241,7 @@ impl NetRole {
         }
         client.set_blocked(false, env);
         if !client.is_over_limit {
-            env.shared.clients.connected.fetch_sub(1, Relaxed);
+            env.shared.clients.counters.connected.fetch_sub(1, Relaxed);
         }
         self.waits.unpark(&mut client, env);
     }

@@ -186,7 +186,7 @@ impl NetRole {
         for session in forwarding.recall_blocked(&mut self.clients, env) {
             self.cleanup.try_unblock(session);
         }
-        if env.shared.clients.tracking.load(Relaxed) > 0 {
+        if env.shared.clients.counters.tracking.load(Relaxed) > 0 {
             self.tend_tracking(ring);
         }
     }

@@ -154,7 +154,7 @@ impl NetRole {
             0
         };
         if received > 0 {
-            self.env.shared.clients.input_bytes.fetch_add(received as u64, Relaxed);
+            self.env.shared.clients.counters.input_bytes.fetch_add(received as u64, Relaxed);
             client.session.totals.received_bytes += received as u64;
             // The CRLF of a partial argument is still to come.
             if client.partial_argument.is_none() {
@@ -282,7 +282,7 @@ impl NetRole {
             self.check_stalled(ring);
         }
         self.recheck(ring, Recheck::TurnStart);
-        if self.env.shared.long_script.is_refusing() {
+        if self.env.shared.jobs.long_script.is_refusing() {
             self.recheck(ring, Recheck::OnRelief);
         }
         while let Some(connection) =

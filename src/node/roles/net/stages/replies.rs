@@ -51,7 +51,8 @@ impl NetRole {
                 _ => self.pass.add_canned(client, reply),
             }
         } else if let Some(output) = ring.output(client.connection) {
-            let translate = |kind| redirects::translate(reply, kind, &self.env.shared.profiles);
+            let translate =
+                |kind| redirects::translate(reply, kind, &self.env.shared.clients.profiles);
             match client.session.other_port.and_then(translate) {
                 None => output.extend_from_slice(reply),
                 Some(redirect) => output.extend_from_slice(redirect.as_bytes()),
@@ -307,7 +308,7 @@ impl NetRole {
     /// Arranges to retry the node's own commands in a pass whose outcome is unknown.
     fn on_pass_aborted(&mut self, pass: &mut Pending) {
         if pass.imports {
-            self.env.shared.importing.note_given_up();
+            self.env.shared.jobs.importing.note_given_up();
         }
         self.pass.has_lost_client_news |= pass.has_client_news;
         self.drain.on_pass_aborted(pass);

@@ -33,7 +33,7 @@ impl NetRole {
             return;
         };
         client.session.active_at_ms = self.env.now.monotonic_ms;
-        self.env.shared.clients.input_bytes.fetch_add(bytes.len() as u64, Relaxed);
+        self.env.shared.clients.counters.input_bytes.fetch_add(bytes.len() as u64, Relaxed);
         client.session.totals.received_bytes += bytes.len() as u64;
         if !client.has_sent {
             self.on_first_bytes(ring, &mut client, bytes);

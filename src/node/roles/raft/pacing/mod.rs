@@ -29,6 +29,7 @@ use crate::base::limits::IDLE_SLEEP_MS;
 use crate::engine::base::pools::Pool::Replication;
 use crate::net::ring::Ring;
 use crate::node::shared::Shared;
+use crate::node::shared::status::ApplyStatus;
 use crate::numbers::Millis;
 use crate::raft::Allowance;
 
@@ -65,7 +66,7 @@ impl Pacing {
         let step_ms = (now_ms - std::mem::replace(&mut self.ticked_ms, now_ms)).min(IDLE_SLEEP_MS);
         let mut allowances = Vec::new();
         if member.outgoing.is_waited_for() || !self.joins.is_empty() {
-            let delivered = self.follow_joins(member, shared, log_bytes);
+            let delivered = self.follow_joins(member, &shared.apply, log_bytes);
             let memory = self.memory_for_joins(member, shared);
             for join in &mut self.joins {
                 let allowance = join.pacer.tick(join.transfer, memory, step_ms);
@@ -105,20 +106,20 @@ impl Pacing {
     }
 
     /// By how much a cache should shrink to make room for the log.
-    pub(crate) fn evicted_bytes(&self, shared: &Shared) -> usize {
-        self.evicted_bytes.min(shared.apply.planned_bound.load(Relaxed) / EVICTED_SHARE_MAX)
+    pub(crate) fn evicted_bytes(&self, apply: &ApplyStatus) -> usize {
+        self.evicted_bytes.min(apply.planned_bound.load(Relaxed) / EVICTED_SHARE_MAX)
     }
 
     /// Starts, measures and ends joins. Returns the most that one has received since the last tick.
     fn follow_joins(
         &mut self,
         MemberState { raft, outgoing, .. }: &mut MemberState,
-        shared: &Shared,
+        apply: &ApplyStatus,
         log_bytes: usize,
     ) -> usize {
         let (mut earlier, mut delivered) = (std::mem::take(&mut self.joins), 0);
-        let copies = shared.apply.copied_bytes.load(Relaxed);
-        for delivery in outgoing.deliveries(shared.apply.footprint.load(Relaxed)) {
+        let copies = apply.copied_bytes.load(Relaxed);
+        for delivery in outgoing.deliveries(apply.footprint.load(Relaxed)) {
             let is_it = |it: &mut Join| (it.member, it.round) == (delivery.peer, delivery.round);
             let known = earlier.extract_if(.., is_it).next();
             let mut join = known.unwrap_or_else(|| Join::new(&delivery, self.ticked_ms));
@@ -144,7 +145,7 @@ impl Pacing {
         let needed = self.joins.iter().map(|it| it.transfer.backlog).max().unwrap_or(0);
         let mut room = memory.room + raft.log_bytes().saturating_sub(needed);
         if is_low || memory.room < free_min {
-            compaction::drop_through(raft, outgoing, applied_index(shared));
+            compaction::drop_through(raft, outgoing, applied_index(&shared.apply));
         }
         if member.is_sending_kept() {
             room = room.saturating_sub(free_min);
@@ -188,7 +189,7 @@ impl Pacing {
         if !is_paced && !monitor.is_too_slow(id) {
             outgoing.back_off(raft, id, self.ticked_ms);
         }
-        compaction::drop_through(raft, outgoing, applied_index(shared));
+        compaction::drop_through(raft, outgoing, applied_index(&shared.apply));
         self.joins.iter_mut().for_each(|it| it.pacer.excuse());
     }
 }

@@ -10,6 +10,7 @@ use crate::base::limits::{LEVEL_LOG_DELAY_MS, LEVEL_WAIT_MS};
 use crate::level::{self, LEVELS, Level, Obstacle, Party};
 use crate::net::peer::{Links, PeerReport};
 use crate::node::shared::settings::Live;
+use crate::node::shared::status::RaftStatus;
 use crate::node::shared::{Shared, random_id};
 use crate::numbers::{MemberId, Millis, Seq};
 use crate::raft::Raft;
@@ -54,9 +55,9 @@ pub(super) fn announce_first_level(raft: &mut Raft) {
 }
 
 /// Publishes the last level in the log, and returns it. A log without one counts as the lowest.
-pub(super) fn publish_log_level(raft: &Raft, shared: &Shared) -> Level {
+pub(super) fn publish_log_level(raft: &Raft, status: &RaftStatus) -> Level {
     let level = Level::announced(raft.announced(LEVELS)).max(Level::LOWEST);
-    shared.raft.log_level.store(level.number(), Relaxed);
+    status.log_level.store(level.number(), Relaxed);
     level
 }
 
@@ -69,7 +70,7 @@ impl Upgrade {
         (shared, live): (&Shared, &Live),
         now_ms: Millis,
     ) {
-        let level = publish_log_level(raft, shared);
+        let level = publish_log_level(raft, &shared.raft);
         if level >= Level::HIGHEST {
             self.obstacle = None;
             self.seen.clear();

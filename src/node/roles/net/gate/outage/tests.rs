@@ -104,10 +104,10 @@ fn a_refusal_covers_the_rest_of_the_input_but_not_the_retry() {
 #[test]
 fn a_pipeline_that_began_with_loading_ends_with_it() {
     let mut fixture = Fixture::new();
-    fixture.role.env.shared.set_state(NodeState::Joining);
+    fixture.role.env.shared.lifecycle.set_state(NodeState::Joining);
     fixture.receive(b"GET k\r\nINCR");
     assert!(submitted(&mut fixture).is_empty());
-    fixture.role.env.shared.set_state(NodeState::Up);
+    fixture.role.env.shared.lifecycle.set_state(NodeState::Up);
     fixture.receive(b" n\r\nINCR n\r\n");
     assert_eq!(fixture.codes(), "-LOADING -LOADING -LOADING");
 }
@@ -139,7 +139,7 @@ fn only_a_node_that_is_up_to_date_asks_for_an_upgrade() {
     ] {
         let mut fixture = Fixture::new();
         let shared = &fixture.role.env.shared;
-        shared.set_state(state);
+        shared.lifecycle.set_state(state);
         shared.apply.set_level(Level::LOWEST);
         shared.raft.log_level.store(log_level, Relaxed);
         fixture.receive(b"RAFT.PAUSE END\r\n");
