@@ -17,8 +17,7 @@ use crate::engine::keyspace::database_among;
 use crate::engine::state::acl::{DEFAULT_USER, hash_of};
 use crate::node::host::clock::distinct_unix_micros;
 use crate::node::report::info::mode;
-use crate::node::shared::session::Credential;
-use crate::node::shared::session::{ListenerKind, ReplyMode};
+use crate::node::shared::session::{Credential, ListenerKind, ReplyMode};
 use crate::node::shared::stats::Observed;
 use crate::node::shared::status::state::NodeState;
 

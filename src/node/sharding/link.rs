@@ -18,7 +18,7 @@ use crate::node::cluster::bootstrap::denial;
 use crate::node::host::tasks::client::{AsyncClient, Detached, Transport};
 use crate::node::shared::Shared;
 use crate::node::shared::contact::{Credentials, Unreachable, contact_over, unless_denied};
-use crate::node::shared::mail::ToNet;
+use crate::node::shared::mail::ConnectionOrder;
 use crate::node::shared::settings::SharedSettings;
 use crate::node::shared::shards::bus::{Bus, Traffic};
 use crate::shard::{self, Health, Refusal, Request, Shard, View};
@@ -335,7 +335,7 @@ impl<T: Transport> ShardLink<T> {
     fn open_own(&self) -> Result<T, ClientError> {
         let (near, far) = UnixStream::pair()?;
         let net = self.shared.jobs.importing.net.get();
-        net.inspect(|net| net.send(ToNet::OwnThread(OwnedFd::from(far).into())));
+        net.inspect(|net| net.send(ConnectionOrder::OwnThread(OwnedFd::from(far).into())));
         // Reads, writes and timeouts work alike on both kinds of socket.
         T::over(TcpStream::from(OwnedFd::from(near)), self.timeout)
     }

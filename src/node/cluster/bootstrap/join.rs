@@ -16,7 +16,7 @@ use crate::node::shared::Shared;
 use crate::node::shared::contact::refusal::NodeRefusal;
 use crate::node::shared::contact::{self, Credentials, Unreachable};
 use crate::node::shared::identity::Identity;
-use crate::node::shared::mail::{Admission, JoinError, Mailbox, ToRaft};
+use crate::node::shared::mail::{Admission, BootstrapNews, JoinError, Mailbox, ToRaft};
 use crate::numbers::{MemberId, Millis};
 use crate::sys;
 
@@ -53,18 +53,18 @@ const TRANSIENT_ROUNDS_MAX: u64 = 25;
 /// command, but that member may die at any time.
 const NAME_IN_USE_PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// Starts the thread that joins. It ends by sending [`ToRaft::Joined`].
+/// Starts the thread that joins. It ends by sending [`BootstrapNews::Joined`].
 pub(crate) fn start(request: JoinRequest, shared: Arc<Shared>, raft: Mailbox<ToRaft>) {
     let started = sys::spawn("join", {
         let raft = raft.clone();
         move || {
             let result = Attempt::new(request, shared).join();
-            raft.send(ToRaft::Joined(result));
+            raft.send(BootstrapNews::Joined(result));
         }
     });
     if let Err(error) = started {
         log::error!("cannot start the thread that joins the cluster: {error}");
-        raft.send(ToRaft::Joined(Err(JoinError::Unreachable)));
+        raft.send(BootstrapNews::Joined(Err(JoinError::Unreachable)));
     }
 }
 

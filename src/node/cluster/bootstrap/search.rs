@@ -25,7 +25,9 @@ use crate::level::Level;
 use crate::net::resolve::learned;
 use crate::node::overview::Info;
 use crate::node::shared::contact::{self, Credentials, Unreachable};
-use crate::node::shared::mail::{Admission, JoinError, Listed, LoadFile, Mailbox, ToRaft};
+use crate::node::shared::mail::{
+    Admission, BootstrapNews, JoinError, Listed, LoadFile, Mailbox, ToRaft,
+};
 use crate::node::shared::shards::bus::mark_as_shard;
 use crate::node::shared::{Shared, random_id};
 use crate::numbers::ClusterId;
@@ -180,7 +182,8 @@ impl ListedAnswers {
 
 impl Search {
     /// Searches until this node has a cluster, or until `news` is disconnected. Each round sends
-    /// [`ToRaft::Polled`], except the last, which sends [`ToRaft::Found`] or [`ToRaft::Joined`].
+    /// [`BootstrapNews::Polled`], except the last, which sends [`BootstrapNews::Found`] or
+    /// [`BootstrapNews::Joined`].
     pub(crate) fn spawn_with(
         self,
         load: String,
@@ -201,7 +204,7 @@ impl Search {
         let body = move || {
             loop {
                 match poller.round() {
-                    polled @ ToRaft::Polled(_) => raft.send(polled),
+                    polled @ BootstrapNews::Polled(_) => raft.send(polled),
                     end => return raft.send(end),
                 }
                 if !poller.pause() {
@@ -255,7 +258,7 @@ impl Poller {
         true
     }
 
-    fn round(&mut self) -> ToRaft {
+    fn round(&mut self) -> BootstrapNews {
         let own = self.search.shared.identity.fresh_node();
         let mut listed = self.ask_listed(&own);
         if self.read_offer(&listed) {
@@ -291,7 +294,7 @@ impl Poller {
                 return self.found(cluster, founders, &answers);
             }
             Decision::Join => match self.ask_for_admission(members.clone()) {
-                end @ (Ok(_) | Err(JoinError::Conflict(_))) => return ToRaft::Joined(end),
+                end @ (Ok(_) | Err(JoinError::Conflict(_))) => return BootstrapNews::Joined(end),
                 Err(error) => format!("admission at {}: {error}", members.join(", ")),
             },
             Decision::Wait(why) => listed.denial.clone().unwrap_or(why),
@@ -304,7 +307,7 @@ impl Poller {
         let is_suspected = self.suspects_partition(listed.may_be_partitioned || sees_cluster);
         // A node that denies access is running, and may belong to a cluster.
         let waits_for_others = !is_suspected && is_quiet && listed.denial.is_none();
-        ToRaft::Polled(Listed {
+        BootstrapNews::Polled(Listed {
             seen,
             sees_cluster,
             is_looking,
@@ -321,15 +324,15 @@ impl Poller {
         cluster: ClusterId,
         founders: Vec<FreshNode>,
         answers: &[(String, Answer)],
-    ) -> ToRaft {
+    ) -> BootstrapNews {
         let seeds = Vec::from_iter(self.search.shared.shards.bus.seeds());
         if let Some(old) = old_cluster::find_at_seeds(&seeds, &self.search.credentials) {
-            return ToRaft::Joined(Err(JoinError::Conflict(old.to_string())));
+            return BootstrapNews::Joined(Err(JoinError::Conflict(old.to_string())));
         }
         let running = answers.iter().filter(|it| it.1 != Answer::Silent).map(|it| it.0.as_str());
         let clock_correction_ms =
             first_time::correction_ms(running, &self.search.credentials, TIMEOUT);
-        ToRaft::Found { cluster, founders, clock_correction_ms }
+        BootstrapNews::Found { cluster, founders, clock_correction_ms }
     }
 
     /// Reads `--load` once no listed node has data, so that an ordinary restart does not wait for

@@ -9,9 +9,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::config::{HostPort, MovingEndpoint};
 use crate::node::shared::Shared;
-use crate::node::shared::identity::Identity;
 use crate::node::shared::mail::payloads::moving::{Destination, Move};
-use crate::node::shared::mail::{Mailbox, ToNet};
+use crate::node::shared::mail::{ConnectionOrder, Mailbox, ToNet};
 
 /// The pause between two counts of the clients.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -34,7 +33,12 @@ pub(super) fn move_clients(
         let (sender, counts) = flume::unbounded();
         for net in nets {
             let (destination, remaining) = (destination.clone(), sender.clone());
-            net.send(ToNet::Move(Box::new(Move { id, destination, deadline, remaining })));
+            net.send(ConnectionOrder::Move(Box::new(Move {
+                id,
+                destination,
+                deadline,
+                remaining,
+            })));
         }
         let count = nets.iter().map(|_| counts.recv_deadline(deadline).ok()).sum::<Option<usize>>();
         match count {
@@ -92,6 +96,8 @@ fn destination(
 
 #[test]
 fn by_default_only_a_local_cluster_sends_clients_to_its_nodes() {
+    use crate::node::shared::identity::Identity;
+
     let at = |own: &str, endpoint, staying: &[&str]| {
         let shared =
             Shared::new(Identity { client_address: own.into(), port: 9, ..Identity::for_test() });

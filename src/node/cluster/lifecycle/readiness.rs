@@ -326,7 +326,7 @@ mod tests {
     use crate::engine::base::reply::Protocol;
     use crate::level::Level;
     use crate::net::ring::{Connection, Ring};
-    use crate::node::shared::mail::{ClientHandle, Mailbox, ToNet};
+    use crate::node::shared::mail::{ClientHandle, Completion, Mailbox, ToNet};
     use crate::numbers::Term;
     use crate::raft::{GiveUpReason, RoleKind};
 
@@ -510,7 +510,9 @@ mod tests {
 
         fn replies(&self) -> Vec<String> {
             let text = |message| match message {
-                ToNet::Answer { reply, .. } => String::from_utf8(reply).unwrap(),
+                ToNet::Completion(Completion::Answer { reply, .. }) => {
+                    String::from_utf8(reply).unwrap()
+                }
                 _ => panic!("not an answer"),
             };
             self.replies.try_iter().map(text).collect()

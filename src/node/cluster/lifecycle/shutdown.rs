@@ -31,7 +31,7 @@ use crate::numbers::MemberId;
 use crate::node::host::tasks::{self, Queue};
 use crate::node::shared::Shared;
 use crate::node::shared::contact::{Credentials, try_ask, try_contact};
-use crate::node::shared::mail::{Mailbox, ToNet, ToRaft};
+use crate::node::shared::mail::{ConnectionOrder, Mailbox, ShutdownStep, ToNet, ToRaft};
 use crate::node::shared::settings::Live;
 use crate::node::shared::status::state::{NodeEvent, NodeState};
 
@@ -155,7 +155,7 @@ pub(in crate::node) fn stop(
     let staying = || if is_urgent() { Vec::new() } else { shutdown.standing().staying };
     move_clients(shared, &settings.moving_endpoint, nets, deadline, &staying);
     for mailbox in nets {
-        mailbox.send(ToNet::Stop);
+        mailbox.send(ConnectionOrder::Stop);
     }
     wait(DRAIN_TIMEOUT, &|| shared.net.drained_nets.load(Ordering::Acquire) == nets.len());
     // This comes last, because the cluster accepts nothing from a member that has left.
@@ -192,7 +192,7 @@ fn wait(longest: Duration, done: &dyn Fn() -> bool) {
 impl Shutdown {
     fn standing(&self) -> Standing {
         let (sender, receiver) = flume::bounded(1);
-        self.raft.send(ToRaft::Standing(sender));
+        self.raft.send(ShutdownStep::Standing(sender));
         // There is nothing to wait for if the raft role is stuck.
         receiver.recv_timeout(STANDING_TIMEOUT).unwrap_or_default()
     }
@@ -303,7 +303,7 @@ impl Shutdown {
 
     /// Stops the raft role, and waits until it has transferred leadership.
     fn hand_over(&self) {
-        self.raft.send(ToRaft::Stop);
+        self.raft.send(ShutdownStep::Stop);
         wait(HANDOVER_TIMEOUT, &|| match self.shared.lifecycle.state() {
             NodeState::Wrong => !self.shared.raft.leads.load(Ordering::Relaxed),
             state => state == NodeState::Stopped,

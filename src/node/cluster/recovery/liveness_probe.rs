@@ -11,7 +11,7 @@ use crate::node::cluster::bootstrap::discovery::{self, Identity};
 use crate::node::host::tasks::{self, Queue};
 use crate::node::shared::contact::{Credentials, try_ask};
 use crate::node::shared::mail::payloads::membership::{ProbeAnswers, ProbeNews, Verdict};
-use crate::node::shared::mail::{Mailbox, ToRaft};
+use crate::node::shared::mail::{Mailbox, RecoveryNews, ToRaft};
 use crate::numbers::{ClusterId, MemberId};
 use crate::raft::types::Member;
 use crate::raft::{LogId, Witness};
@@ -33,11 +33,11 @@ impl LivenessProbe {
         let own_raft = raft.clone();
         let body = async move || {
             let end = self.run(&raft).await.map_or(ProbeNews::Inconclusive, ProbeNews::Clear);
-            raft.send(ToRaft::Witnesses(end));
+            raft.send(RecoveryNews::Witnesses(end));
         };
         if let Err(error) = tasks::submit(Queue::Control, body) {
             log::error!("cannot probe the other voters: {error}");
-            own_raft.send(ToRaft::Witnesses(ProbeNews::Inconclusive));
+            own_raft.send(RecoveryNews::Witnesses(ProbeNews::Inconclusive));
         }
     }
 
@@ -48,7 +48,7 @@ impl LivenessProbe {
             [self.probe_all(&mut recovered).await, self.probe_all(&mut recovered).await];
         let (verdict, decided) = flume::bounded(1);
         let answers = ProbeAnswers { before, after, recovered, verdict };
-        raft.send(ToRaft::Witnesses(ProbeNews::Answers(answers)));
+        raft.send(RecoveryNews::Witnesses(ProbeNews::Answers(answers)));
         let Verdict { last, survivors } = decided.recv_async().await.ok()?;
         for id in survivors {
             let voter = self.voters.iter().find(|voter| voter.id == id)?;

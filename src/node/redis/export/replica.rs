@@ -16,7 +16,7 @@ use crate::engine::keyspace::Keyspace;
 use crate::engine::types::modules::Modules;
 use crate::node::memory::flushed::FlushedData;
 use crate::node::shared::mail::payloads::transfer::{Request, ToReplica};
-use crate::node::shared::mail::{ClientHandle, Mailbox, ToNet};
+use crate::node::shared::mail::{ClientHandle, ConnectionOrder, Mailbox, ToNet};
 use crate::node::shared::status::transfers::Transfer;
 use crate::numbers::Millis;
 
@@ -48,7 +48,7 @@ impl Link {
     }
 
     fn tell(&self, message: ToReplica) {
-        self.net.send(ToNet::Replica(self.client.connection, message));
+        self.net.send(ConnectionOrder::Replica(self.client.connection, message));
     }
 
     fn send(&mut self, bytes: SharedBytes) {

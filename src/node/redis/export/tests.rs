@@ -9,7 +9,7 @@ use crate::engine::testing::{advance, check, engine, run_line};
 use crate::engine::types::modules::Module;
 use crate::net::ring::Connection;
 use crate::node::shared::mail::payloads::transfer::{FromReplica, Request, ToReplica};
-use crate::node::shared::mail::{ClientHandle, Mailbox, ToNet};
+use crate::node::shared::mail::{ClientHandle, ConnectionOrder, Mailbox, ToNet};
 
 struct Bench {
     engine: Engine,
@@ -32,8 +32,10 @@ impl Bench {
             self.feeds.turn(&mut self.engine, false);
         }
         let text = |message| match message {
-            ToNet::Replica(_, ToReplica::Send(bytes)) => String::from_utf8_lossy(&bytes).into(),
-            ToNet::Replica(_, end) => format!("{end:?}"),
+            ToNet::Connection(ConnectionOrder::Replica(_, ToReplica::Send(bytes))) => {
+                String::from_utf8_lossy(&bytes).into()
+            }
+            ToNet::Connection(ConnectionOrder::Replica(_, end)) => format!("{end:?}"),
             _ => panic!("a message for no replica"),
         };
         self.sent.try_iter().map(text).collect()

@@ -36,9 +36,8 @@ use crate::node::sharding::Local;
 use crate::node::sharding::restore::{Contents, Share};
 use crate::node::shared::Shared;
 use crate::node::shared::lifecycle::Ending;
-use crate::node::shared::mail::ToNet;
-use crate::node::shared::status::importing::Importing;
-use crate::node::shared::status::importing::Loading;
+use crate::node::shared::mail::Proposal;
+use crate::node::shared::status::importing::{Importing, Loading};
 use crate::node::shared::status::state::NodeState;
 use crate::numbers::ClusterId;
 use crate::shard::SlotSet;
@@ -153,7 +152,7 @@ fn attempt(shared: &Arc<Shared>, plan: &Plan, local: Option<&Local>) -> Result<(
         return Err(SessionError::Over);
     }
     // The number of databases is set by a second settings proposal, which must precede the keys.
-    shared.jobs.importing.net.get().ok_or(SessionError::Over)?.send(ToNet::OfferSettings);
+    shared.jobs.importing.net.get().ok_or(SessionError::Over)?.send(Proposal::OfferSettings);
     if plan.files.is_empty() {
         return Ok(());
     }

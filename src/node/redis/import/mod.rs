@@ -56,8 +56,7 @@ use self::session::SessionError;
 use crate::engine::state::import::Import;
 use crate::node::shared::Shared;
 use crate::node::shared::settings::SharedSettings;
-use crate::node::shared::status::importing::Importing;
-use crate::node::shared::status::importing::Loading;
+use crate::node::shared::status::importing::{Importing, Loading};
 use crate::sys;
 
 pub(crate) use file::begin_restore;

@@ -20,7 +20,7 @@ use crate::engine::types::string::compression::LOAD_WAIT;
 use crate::level::Level;
 use crate::node::memory::gauge;
 use crate::node::shared::mail::payloads::transfer::Units;
-use crate::node::shared::mail::{Mailbox, ToNet};
+use crate::node::shared::mail::{Mailbox, Proposal, ToNet};
 use crate::node::shared::random_id;
 
 pub(crate) const TOO_LARGE: &str =
@@ -122,7 +122,7 @@ pub(crate) fn tell(net: &Mailbox<ToNet>, arguments: &[&[u8]]) {
 fn propose_alone(net: &Mailbox<ToNet>, name: &str, arguments: &[&[u8]]) {
     let mut batch = Batch::default();
     batch.push(id_of(name), 0, arguments);
-    net.send(ToNet::Import(Box::new(Units { batch, count: 1 })));
+    net.send(Proposal::Import(Box::new(Units { batch, count: 1 })));
 }
 
 impl Proposer {
@@ -298,7 +298,7 @@ impl Proposer {
         self.growth += growth;
         self.in_flight.push_back(InFlight { number, bytes, commands, growth });
         self.number += 1;
-        self.net.send(ToNet::Import(Box::new(Units { batch, count: 1 })));
+        self.net.send(Proposal::Import(Box::new(Units { batch, count: 1 })));
     }
 
     /// Waits until all units are applied.

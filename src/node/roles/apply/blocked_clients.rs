@@ -16,7 +16,7 @@ use crate::engine::keyspace::SessionId;
 use crate::engine::state::blocked::{Served, WaitEnd};
 use crate::engine::state::timing::Notable;
 use crate::net::ring::Connection;
-use crate::node::shared::mail::{ClientHandle, ToNet, ToRaft, Undelivered};
+use crate::node::shared::mail::{BlockedNews, ClientHandle, Unblock, Undelivered};
 use crate::node::shared::status::state::OUTCOME_UNKNOWN;
 use crate::numbers::{Index, MemberId};
 
@@ -63,7 +63,7 @@ impl LocalBlockedClients {
             let member = served.session.member;
             let is_remote = member.0 != status.member.load(Relaxed);
             if is_remote && reported.replace(member) != Some(member) && status.leads.load(Relaxed) {
-                outbox.raft.send(ToRaft::Served(member));
+                outbox.raft.send(BlockedNews::Served(member));
             }
             let shared = engine.shared_replies.as_mut().and_then(|it| it.take(served.session));
             if let Some((client, command)) = self.clients.remove(&served.session) {
@@ -77,7 +77,7 @@ impl LocalBlockedClients {
                 }
                 if let Some(reply) = shared {
                     self.unpaced_bytes += reply.len();
-                    outbox.net_of(client).send(ToNet::SharedReply(client.connection, reply));
+                    outbox.net_of(client).send(Unblock::SharedReply(client.connection, reply));
                 }
                 self.replies[usize::from(client.stream)].push((client.connection, served));
             } else if matches!(served.end, WaitEnd::Again(_)) {
@@ -106,7 +106,7 @@ impl LocalBlockedClients {
                 false => std::mem::take(replies),
             };
             if !ready.is_empty() {
-                net.send(ToNet::Served(ready));
+                net.send(Unblock::Served(ready));
             }
         }
     }
@@ -116,7 +116,7 @@ impl LocalBlockedClients {
         let members = || engine.waiting().members();
         if !members().eq(self.reported_members.iter().copied()) {
             self.reported_members = members().collect();
-            outbox.raft.send(ToRaft::Waiting(self.reported_members.clone()));
+            outbox.raft.send(BlockedNews::Waiting(self.reported_members.clone()));
         }
     }
 
@@ -133,7 +133,7 @@ impl LocalBlockedClients {
         }
         for (net, skipped) in outbox.nets.iter().zip(skipped) {
             if !skipped.is_empty() {
-                net.send(ToNet::Undelivered(skipped));
+                net.send(Unblock::Undelivered(skipped));
             }
         }
         for (_, held) in self.replies.iter_mut().flatten() {
@@ -184,7 +184,7 @@ pub(super) fn skip_unreachable(engine: &Engine, outbox: &Outbox, members: Vec<(M
     };
     let members: Vec<MemberId> = members.into_iter().filter(is_affected).map(|it| it.0).collect();
     if !members.is_empty() {
-        outbox.raft.send(ToRaft::PassOver(members));
+        outbox.raft.send(BlockedNews::PassOver(members));
     }
 }
 

@@ -24,7 +24,7 @@ use crate::engine::base::reply::{Reply, ReplyBound};
 use crate::engine::command::batch::{ArchivedBatch, Commands};
 use crate::engine::state::quarantine::Request;
 use crate::node::memory::gauge;
-use crate::node::shared::mail::{DryRun, ToRaft};
+use crate::node::shared::mail::{DryRun, RecoveryNews};
 use crate::node::shared::status::long_script;
 use crate::raft::types::{Entry, EntryBody};
 use crate::sys::allocator::live_bytes;
@@ -51,7 +51,7 @@ const INTERRUPTED: Step = [u32::MAX, 0];
 #[cold]
 pub(super) fn start(machine: &mut StateMachine, outbox: &Outbox, entries: Vec<Entry>) {
     if let Err(error) = fork_and_watch(machine, outbox, entries) {
-        outbox.raft.send(ToRaft::DryRun(DryRun::Failed(error)));
+        outbox.raft.send(RecoveryNews::DryRun(DryRun::Failed(error)));
     }
 }
 
@@ -92,7 +92,7 @@ fn fork_and_watch(
     let (raft, shared) = (outbox.raft.clone(), Arc::clone(&outbox.shared));
     sys::spawn("dry-run", move || {
         let result = watch(child, steps, entries, &shared.apply.fatal_position);
-        raft.send(ToRaft::DryRun(result.unwrap_or_else(DryRun::Failed)));
+        raft.send(RecoveryNews::DryRun(result.unwrap_or_else(DryRun::Failed)));
     })?;
     Ok(())
 }

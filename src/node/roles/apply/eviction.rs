@@ -13,7 +13,7 @@ use crate::base::random::Random;
 use crate::engine::base::settings::SettingKey;
 use crate::engine::keyspace::{Shortage, Victims};
 use crate::node::host::clock::{nanoseconds, unix_seconds};
-use crate::node::shared::mail::ToNet;
+use crate::node::shared::mail::Proposal;
 use crate::node::shared::stats::latency::EVICTION_CYCLE;
 
 pub(super) struct Eviction {
@@ -56,7 +56,7 @@ impl Eviction {
         outbox.shared.observed.note_latency(EVICTION_CYCLE, nanos, unix_seconds);
         if !victims.is_empty() {
             self.is_in_flight = true;
-            outbox.nets[0].send(ToNet::Evict { index: machine.applied_index(), victims });
+            outbox.nets[0].send(Proposal::Evict { index: machine.applied_index(), victims });
         }
     }
 }

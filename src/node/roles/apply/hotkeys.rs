@@ -7,7 +7,7 @@ use super::state_machine::StateMachine;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::state::hotkeys::Session;
 use crate::node::host::process::cpu_seconds;
-use crate::node::shared::mail::{ClientHandle, ToNet};
+use crate::node::shared::mail::{ClientHandle, Proposal};
 use crate::numbers::{MemberId, Millis};
 use crate::raft::Now;
 
@@ -144,5 +144,5 @@ fn process_ms() -> [u64; 2] {
 
 fn propose(outbox: &Outbox, form: &[u8], mut arguments: Vec<Vec<u8>>) {
     arguments.insert(0, form.to_vec());
-    outbox.nets[0].send(ToNet::Hotkeys(arguments));
+    outbox.nets[0].send(Proposal::Hotkeys(arguments));
 }

@@ -2,7 +2,7 @@
 //! for this node's clients.
 //!
 //! [`StateMachine`] is the pure core, and decides what an entry does to the state. [`ApplyRole`]
-//! feeds it from the mailbox and dispatches to these components:
+//! feeds it from the mailbox (see also `inbox`), and dispatches to these components:
 //!
 //! - `responder` answers passes: the commands that a net role collected in one iteration of its
 //!   event loop. It owns `blocked_clients`, `push_messages` and a `pass_queue` per net role.
@@ -30,6 +30,7 @@ mod dry_run;
 mod eviction;
 mod execution;
 mod hotkeys;
+mod inbox;
 mod leased_reads;
 mod memory_gate;
 mod migration;
@@ -48,7 +49,6 @@ mod snapshot_loader;
 mod state_machine;
 mod usage;
 
-use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, Release};
 use std::time::Instant;
@@ -87,17 +87,15 @@ use crate::node::sharding::Local;
 use crate::node::sharding::migration::Duties;
 use crate::node::sharding::strays::Strays;
 use crate::node::shared::Shared;
-use crate::node::shared::mail::payloads::migration::Order;
-use crate::node::shared::mail::payloads::transfer::{FromReplica, ToReplica};
 use crate::node::shared::mail::{
-    ClientHandle, DryRun, Mailbox, Pending, Run, ToApply, ToNet, ToRaft,
+    ClientHandle, Completion, Exchange, ForPeers, Mailbox, Pending, Proposal, Run, SnapshotNews,
+    ToApply, ToNet, ToRaft,
 };
 use crate::node::shared::settings::{Live, SharedSettings};
 use crate::node::shared::stats::latency::{EXPIRE_CYCLE, SNAPSHOT_INSTALL};
 use crate::node::shared::stats::report::{EngineReport, RaftReport};
 use crate::node::shared::status::long_script;
-use crate::node::shared::status::state::OUTCOME_UNKNOWN;
-use crate::node::shared::status::state::REMOVED;
+use crate::node::shared::status::state::{OUTCOME_UNKNOWN, REMOVED};
 use crate::numbers::{Index, MemberId, Seq, Stream, Term};
 use crate::raft::types::{EntryBody, Payload};
 use crate::raft::{Committed, Now, ReadReady};
@@ -375,8 +373,7 @@ impl ApplyRole {
 
     #[inline]
     fn on_message(&mut self, message: ToApply) {
-        let Self { machine, outbox, responder, background, loader, .. } = self;
-        let engine = &mut machine.engine;
+        let machine = &mut self.machine;
         match message {
             ToApply::Pending(pass) => self.on_pass(*pass),
             ToApply::Lease { lease, valid_ms, pending, is_new_term } => {
@@ -385,63 +382,11 @@ impl ApplyRole {
             }
             ToApply::LeaseEnded => self.lease_check.end(machine),
             ToApply::Run(run) => self.on_run(run),
-            ToApply::Report(request, raft) => self.report(request.client, raft),
-            ToApply::Hotkeys(client, protocol, members) => {
-                self.hotkeys.request((client, protocol), members)
-            }
-            ToApply::Removed => responder.blocked.fail_all(outbox, REMOVED),
-            ToApply::Silent(members) => self.on_silent(members),
-            ToApply::Usage(batch) => engine.keyspace.merge_usage(batch.content.reports()),
-            ToApply::ResetStats => {
-                engine.reset_stats();
-                self.shared.apply.defrag.reset();
-            }
-            ToApply::Digest { client, protocol } => background.digests.request(client, protocol),
-            ToApply::Execute { client, protocol, database, words } => {
-                outbox.answer(client, responder.run_local(engine, protocol, database, &words));
-            }
-            ToApply::Subscriptions(changes) => {
-                changes.into_iter().for_each(|change| engine.subscribers.apply(change));
-            }
-            ToApply::Pubsub { client, protocol, question } => {
-                let mut reply = Reply::new(protocol);
-                engine.subscribers.answer(&question, &mut reply);
-                outbox.answer(client, reply);
-            }
-            ToApply::Replica(client, FromReplica::Asks(_)) if !responder.has_state => {
-                outbox.net_of(client).send(ToNet::Replica(client.connection, ToReplica::Close));
-            }
-            ToApply::Replica(client, message) => {
-                background.replicas.on_message(engine, (client, outbox.net_of(client)), message);
-            }
-            ToApply::Tracking(change) => engine.track(change),
-            ToApply::TrackedKeysMax(max) => {
-                engine.tracking.set_keys_max(max);
-                responder.send_invalidations(engine, outbox);
-            }
-            ToApply::MakeSnapshot { number, order } => {
-                background.on_snapshot_order(machine, outbox, number, order);
-            }
-            ToApply::Migration(Order::Begin(it)) => background.migration.begin(engine, *it, outbox),
-            ToApply::Migration(Order::Wake) => {}
-            ToApply::Compressed => {}
-            ToApply::BeginSnapshot { transfer } => loader.begin(transfer, &self.shared.ledger),
-            ToApply::ReadSnapshot { transfer, payload } => self.read_snapshot(transfer, &payload),
-            ToApply::InstallSnapshot { transfer, level } => self.install_snapshot(transfer, level),
-            ToApply::DiscardState => self.discard_state(),
-            ToApply::DropSnapshot => {
-                *loader = SnapshotLoader::Idle;
-                *self.shared.apply.snapshot_load() = None;
-            }
-            // Entries that the old cluster committed beyond this node's log will never arrive, so
-            // reads that wait for them run once the new cluster has started.
-            ToApply::Recovered { index } => {
-                responder.queues.iter_mut().for_each(|queue| queue.cap_read_indexes(index));
-            }
-            ToApply::DryRun(_) if self.gate.is_closed() => {
-                outbox.raft.send(ToRaft::DryRun(DryRun::Failed(ErrorKind::OutOfMemory.into())));
-            }
-            ToApply::DryRun(entries) => dry_run::start(machine, outbox, entries),
+            ToApply::Snapshot(message) => self.on_snapshot_order(message),
+            ToApply::Cluster(message) => self.on_cluster_news(message),
+            ToApply::Request(message) => self.on_request(message),
+            ToApply::Clients(message) => self.on_client_change(message),
+            ToApply::Background(message) => self.on_background_news(message),
         }
     }
 
@@ -653,7 +598,7 @@ impl ApplyRole {
             CHECKS if self.machine.applied_index().0 < self.machine.engine.inbox.member.0 => {}
             CHECKS => {
                 let digest = self.machine.engine.digest_of_part(Part::of_number(number.0));
-                self.outbox.raft.send(ToRaft::Finding(Finding { number: number.0, digest }));
+                self.outbox.raft.send(ForPeers::Finding(Finding { number: number.0, digest }));
             }
             // The raft role handles these.
             RECEIVED | LEASES | SILENT_REMOVALS.. => {}
@@ -681,7 +626,7 @@ impl ApplyRole {
         let start = nanoseconds();
         machine.install(snapshot, level);
         outbox.publish_level(level);
-        outbox.nets.iter().for_each(|net| net.send(ToNet::ReportSubscriptions));
+        outbox.nets.iter().for_each(|net| net.send(Proposal::ReportSubscriptions));
         responder.blocked.requeue_skipped(&machine.engine, outbox);
         let nanos = nanoseconds().saturating_sub(start);
         shared.observed.note_latency(SNAPSHOT_INSTALL, nanos, unix_seconds);
@@ -699,7 +644,7 @@ impl ApplyRole {
         // Skipped entries may have published messages, so subscribers must be disconnected.
         engine.subscribers.lose_all();
         outbox.shared.shards.bus.backlog.restart(engine.subscribers.forwarding.positions.published);
-        outbox.nets.iter().for_each(|net| net.send(ToNet::NodeMessagesMissed));
+        outbox.nets.iter().for_each(|net| net.send(Exchange::NodeMessagesMissed));
         responder.send_pushes(engine, outbox);
         responder.answer_ready(machine, outbox);
     }
@@ -707,7 +652,7 @@ impl ApplyRole {
     fn read_snapshot(&mut self, transfer: u64, chunk: &Payload) {
         if let Some(result) = self.loader.read(transfer, chunk) {
             *self.shared.apply.snapshot_load() = self.loader.progress();
-            self.outbox.raft.send(ToRaft::SnapshotRead { transfer, result });
+            self.outbox.raft.send(SnapshotNews::Read { transfer, result });
         }
     }
 
@@ -744,7 +689,7 @@ impl ApplyRole {
         let mut engine = Box::new(report(&machine.engine, machine.applied_index()));
         engine.replicas = self.background.replicas.describe(&mut machine.engine.keyspace);
         let connection = client.connection;
-        self.outbox.net_of(client).send(ToNet::Report { connection, raft, engine });
+        self.outbox.net_of(client).send(Completion::Report { connection, raft, engine });
     }
 }
 

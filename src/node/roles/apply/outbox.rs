@@ -16,7 +16,9 @@ use crate::node::redis::import;
 use crate::node::sharding::migration::Duties;
 use crate::node::shared::Shared;
 use crate::node::shared::lifecycle::Ending;
-use crate::node::shared::mail::{ClientHandle, Mailbox, ToNet, ToRaft};
+use crate::node::shared::mail::{
+    ClientHandle, ClusterChange, Completion, Mailbox, Proposal, ToNet, ToRaft,
+};
 use crate::node::shared::settings::SharedSettings;
 use crate::node::shared::shards::Shards;
 use crate::numbers::{Index, MemberId};
@@ -66,7 +68,7 @@ impl Outbox {
     /// Replies to a command that is not part of a pass.
     pub(crate) fn answer(&self, client: ClientHandle, reply: Reply) {
         let (connection, reply) = (client.connection, reply.buffer);
-        self.net_of(client).send(ToNet::Answer { connection, reply });
+        self.net_of(client).send(Completion::Answer { connection, reply });
     }
 
     /// Sends the user table if it has changed. This must precede the reply to the command that
@@ -85,7 +87,7 @@ impl Outbox {
                 return;
             }
             for net in &self.nets {
-                net.send(ToNet::Users(Arc::clone(&self.users)));
+                net.send(ClusterChange::Users(Arc::clone(&self.users)));
             }
         }
     }
@@ -137,7 +139,7 @@ impl Outbox {
             self.shared.shards.own.publish(shard.clone());
             self.migrations.iter().for_each(Duties::start_if_needed);
             if let Some(shard) = shard {
-                self.nets.iter().for_each(|net| net.send(ToNet::Shard(Arc::clone(&shard))));
+                self.nets.iter().for_each(|net| net.send(ClusterChange::Shard(Arc::clone(&shard))));
             }
             self.shared.shards.bus.wake();
         }
@@ -184,7 +186,7 @@ impl Outbox {
     ) {
         let members: Vec<_> = members.filter(|id| engine.directory.has_member(*id)).collect();
         if !members.is_empty() {
-            self.nets[0].send(ToNet::DropSubscribers(members));
+            self.nets[0].send(Proposal::DropSubscribers(members));
         }
     }
 
@@ -193,7 +195,7 @@ impl Outbox {
         let report = engine.keyspace.ceiling().reports().get(&member);
         if report.is_some_and(|it| it.is_short) || engine.keyspace.reservations().has_member(member)
         {
-            self.nets[0].send(ToNet::WithdrawPressure(member));
+            self.nets[0].send(Proposal::WithdrawPressure(member));
         }
     }
 

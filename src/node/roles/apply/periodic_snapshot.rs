@@ -16,8 +16,7 @@ use crate::node::memory::Ledger;
 use crate::node::memory::flushed::unplanned_bytes_max;
 use crate::node::shared::Shared;
 use crate::node::shared::lifecycle::Lifecycle;
-use crate::node::shared::status::kept_snapshot::KeptSnapshot;
-use crate::node::shared::status::kept_snapshot::{Snapshot, Store};
+use crate::node::shared::status::kept_snapshot::{KeptSnapshot, Snapshot, Store};
 use crate::numbers::Millis;
 use crate::snapshot::{WriteProgress, Writer};
 

@@ -13,7 +13,7 @@ use crate::engine::Engine;
 use crate::engine::base::pools::{Pool, Pools};
 use crate::engine::state::pubsub::Published;
 use crate::node::memory::{Charge, Ledger, Stage};
-use crate::node::shared::mail::{Invalidations, Queued, ToNet};
+use crate::node::shared::mail::{Exchange, Invalidations, Proposal, Push, Queued, ToNet};
 use crate::numbers::Stream;
 
 /// The B-tree nodes that an invalidation allocates for a prefix, even if it has only one key.
@@ -67,7 +67,7 @@ impl PushMessages {
     #[inline]
     pub(crate) fn send_published_to(&self, engine: &mut Engine, outbox: &Outbox, net: usize) {
         if let Some(published) = self.take_published(engine, net) {
-            outbox.nets[net].send(ToNet::Published(published));
+            outbox.nets[net].send(Push::Published(published));
         }
     }
 
@@ -105,13 +105,13 @@ impl PushMessages {
             for (net, backlog) in self.backlog.iter().enumerate() {
                 let queued = || Box::new(Queued::new(Arc::clone(&message), bytes, backlog));
                 outbox.nets[net].send(match self.would_overflow(net, bytes) {
-                    true => ToNet::NodeMessagesMissed,
-                    false => ToNet::FromNode(from, queued()),
+                    true => ToNet::from(Exchange::NodeMessagesMissed),
+                    false => Push::FromNode(from, queued()).into(),
                 });
             }
         }
         if std::mem::take(&mut engine.inbox.was_dropped) {
-            outbox.nets.iter().for_each(|net| net.send(ToNet::ReportSubscriptions));
+            outbox.nets.iter().for_each(|net| net.send(Proposal::ReportSubscriptions));
         }
         if std::mem::take(&mut engine.inbox.has_overflowed) {
             OVERFLOW.call_once(|| {
@@ -147,7 +147,7 @@ impl PushMessages {
         }
         let bytes = bytes_of(&invalidations);
         let queued = Queued::new(invalidations, bytes, &self.backlog[net]);
-        outbox.nets[net].send(ToNet::Invalidations(Box::new(queued)));
+        outbox.nets[net].send(Push::Invalidations(Box::new(queued)));
     }
 
     fn would_overflow(&self, net: usize, bytes: usize) -> bool {

@@ -19,7 +19,7 @@ use crate::engine::command::lookup;
 use crate::engine::state::script_log::ScriptCall;
 use crate::node::memory::{Ledger, REPLY_BOUND};
 use crate::node::shared::clients::client_pressure::SMALL_OUTPUT_BYTES;
-use crate::node::shared::mail::{ClientHandle, Pending, Queued, ToNet, ToRaft};
+use crate::node::shared::mail::{ClientHandle, Observation, Pending, Queued, ToNet, ToRaft};
 use crate::node::shared::stats::monitor::{SCRIPT, write_line};
 use crate::numbers::{Millis, Stream, Ticket};
 use crate::raft::types::Entry;
@@ -306,7 +306,7 @@ impl Responder {
             send_notable(outbox, net, std::mem::take(notable));
         }
         if !denials.is_empty() {
-            outbox.nets[net].send(ToNet::ScriptDenials(std::mem::take(denials)));
+            outbox.nets[net].send(Observation::ScriptDenials(std::mem::take(denials)));
         }
         while let Some((session, connection, command)) = blocked.pop() {
             self.blocked.insert(session, ClientHandle { stream, connection }, command);
@@ -335,7 +335,7 @@ fn send_script_calls(execution: &mut Execution<'_>, outbox: &Outbox, net: usize)
     let mut clients = std::mem::take(&mut execution.script_clients);
     if all.are_lost {
         clients.dedup();
-        let report_loss = |it| outbox.nets[net].send(ToNet::ScriptLines(it, Vec::new()));
+        let report_loss = |it| outbox.nets[net].send(Observation::ScriptLines(it, Vec::new()));
         return clients.into_iter().for_each(report_loss);
     }
     let lines_of = |script: usize| {
@@ -348,5 +348,5 @@ fn send_script_calls(execution: &mut Execution<'_>, outbox: &Outbox, net: usize)
         lines
     };
     let scripts = clients.into_iter().zip((0..starts.len()).map(lines_of));
-    outbox.nets[net].send(ToNet::ScriptsRan(scripts.collect()));
+    outbox.nets[net].send(Observation::ScriptsRan(scripts.collect()));
 }

@@ -5,7 +5,7 @@ use crate::engine::state::blocked::WaitEnd;
 use crate::engine::state::timing::Notable;
 use crate::net::ring::Connection;
 use crate::node::host::clock::unix_seconds;
-use crate::node::shared::mail::{ClientHandle, ToNet};
+use crate::node::shared::mail::{ClientHandle, Observation};
 use crate::node::shared::stats::latency::{COMMAND, FAST_COMMAND};
 
 /// Sends slow commands and those with large replies to the net role, which knows their clients and
@@ -16,7 +16,7 @@ pub(super) fn send_notable(outbox: &Outbox, net: usize, notable: Vec<(Connection
         let event = if *is_fast { FAST_COMMAND } else { COMMAND };
         outbox.shared.observed.note_latency(event, *nanos, unix_seconds);
     }
-    outbox.nets[net].send(ToNet::Notable(notable));
+    outbox.nets[net].send(Observation::Notable(notable));
 }
 
 /// Reports a command that was blocked, if it has completed and exceeds a threshold.

@@ -8,7 +8,7 @@ use super::outbox::Outbox;
 use super::state_machine::StateMachine;
 use crate::base::limits::SNAPSHOT_PIECE_BYTES;
 use crate::engine::Engine;
-use crate::node::shared::mail::{MakingNews, ToRaft};
+use crate::node::shared::mail::{MakingNews, SnapshotNews};
 use crate::numbers::Index;
 use crate::snapshot::{WriteProgress, Writer};
 
@@ -78,6 +78,6 @@ impl SnapshotBuilder {
     }
 
     fn report(&self, outbox: &Outbox, news: MakingNews) {
-        outbox.raft.send(ToRaft::SnapshotMaking { number: self.number, news });
+        outbox.raft.send(SnapshotNews::Making { number: self.number, news });
     }
 }

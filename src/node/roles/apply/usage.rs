@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use crate::base::limits::USAGE_QUEUE_BYTES_MAX;
 use crate::engine::keyspace::Keyspace;
 use crate::net::frame::UsageBatch;
-use crate::node::shared::mail::{Mailbox, Queued, ToRaft};
+use crate::node::shared::mail::{ForPeers, Mailbox, Queued, ToRaft};
 use crate::numbers::Millis;
 
 /// The reports in a full batch, which is sent at once. Merging it takes tens of microseconds.
@@ -61,7 +61,7 @@ impl UsageSender {
                 continue;
             }
             let batch = Queued::new(UsageBatch::new(reports), size_of_val(reports), &self.queued);
-            raft.send(ToRaft::Usage { batch, dropped: std::mem::take(&mut self.dropped) });
+            raft.send(ForPeers::Usage { batch, dropped: std::mem::take(&mut self.dropped) });
         }
         self.dropped += keyspace.clear_usage_reports();
         self.since_ms = None;
@@ -110,7 +110,7 @@ mod tests {
         /// The reports that the raft role has received, and those that it was told were dropped.
         fn take_sent(&self) -> (u64, u64) {
             self.inbox.try_iter().fold((0, 0), |sums, message| match message {
-                ToRaft::Usage { batch, dropped } => {
+                ToRaft::Peers(ForPeers::Usage { batch, dropped }) => {
                     (sums.0 + batch.content.count(), sums.1 + dropped)
                 }
                 _ => panic!("unexpected message"),

@@ -39,7 +39,10 @@ use crate::node::commands;
 use crate::node::shared::Shared;
 use crate::node::shared::mail::node_message::NodeMessage;
 use crate::node::shared::mail::survey::Survey;
-use crate::node::shared::mail::{Move, ToNet};
+use crate::node::shared::mail::{
+    ClusterChange, Completion, ConnectionOrder, Exchange, Move, Observation, Proposal, Push, ToNet,
+    Unblock,
+};
 use crate::node::shared::session::{ListenerKind, Session};
 use crate::node::shared::settings::Live;
 use crate::numbers::{MemberId, Millis, Stream};
@@ -300,9 +303,13 @@ impl NetRole {
                 (replies.published, replies.pending.defers_pushes) = (None, true);
                 self.deliver(ring, *replies);
             }
-            ToNet::Monitored(it) => self.deliver_monitored(ring, &it.lines, |it| it.monitors),
-            ToNet::Invalidations(it) => tracking::deliver(ring, &it.content, clients, pass, env),
-            ToNet::FromNode(from, it) => self.on_node_message(ring, from, &it.content),
+            ToNet::Push(Push::Monitored(it)) => {
+                self.deliver_monitored(ring, &it.lines, |it| it.monitors)
+            }
+            ToNet::Push(Push::Invalidations(it)) => {
+                tracking::deliver(ring, &it.content, clients, pass, env)
+            }
+            ToNet::Push(Push::FromNode(from, it)) => self.on_node_message(ring, from, &it.content),
             _ => {}
         }
         self.fan_out.credit.pay(before, ring);
@@ -310,68 +317,115 @@ impl NetRole {
 
     #[inline]
     fn on_message(&mut self, ring: &mut Ring, message: ToNet) {
-        let Self { env, clients, pass, .. } = self;
         match message {
             ToNet::Replies(it) if it.published.is_none() => self.deliver(ring, *it),
-            ToNet::Replies(_) | ToNet::Published(_) | ToNet::Invalidations(_) => {
-                self.on_pushes(ring, message)
-            }
-            ToNet::Monitored(_) | ToNet::FromNode(..) => self.on_pushes(ring, message),
+            ToNet::Replies(_) | ToNet::Push(_) => self.on_pushes(ring, message),
             ToNet::Aborted(pending, reason) => self.on_aborted(ring, *pending, reason),
-            ToNet::Leaderless(clock_ms) => self.on_leaderless(ring, clock_ms),
-            ToNet::Served(all) => {
+            ToNet::Unblock(message) => self.on_unblock(ring, message),
+            ToNet::Observation(message) => self.on_observation(ring, message),
+            ToNet::Cluster(message) => self.on_cluster_change(ring, message),
+            ToNet::Proposal(message) => self.on_proposal(message),
+            ToNet::Completion(message) => self.on_completion(ring, message),
+            ToNet::Connection(message) => self.on_connection_order(ring, message),
+            ToNet::Exchange(message) => self.on_exchange(ring, message),
+        }
+    }
+
+    fn on_unblock(&mut self, ring: &mut Ring, message: Unblock) {
+        let Self { env, pass, .. } = self;
+        match message {
+            Unblock::Served(all) => {
                 all.into_iter().for_each(|it| self.on_unblocked(ring, it.0, it.1))
             }
-            ToNet::SharedReply(connection, reply) => self.write_shared(ring, connection, reply),
-            ToNet::Notable(notable) => self.stats.log_notable(notable, clients, env),
-            ToNet::ScriptLines(client, lines) => self.on_script_lines(ring, client, &lines),
-            ToNet::ScriptsRan(scripts) => self.on_scripts_ran(ring, scripts),
-            ToNet::ScriptDenials(denials) => self.users.log_script_denials(denials, clients, env),
-            ToNet::Users(acl) => self.users.replace(ring, acl, clients, env),
-            ToNet::Shard(shard) => self.on_shard_changed(ring, shard),
-            ToNet::Replica(connection, message) => {
-                replicas::feed(ring, connection, message, clients, env);
-            }
-            ToNet::RedirectBroken(connection) => {
-                tracking::on_redirect_broken(ring, connection, clients, env);
-            }
-            ToNet::Undelivered(elements) => {
+            Unblock::SharedReply(connection, reply) => self.write_shared(ring, connection, reply),
+            Unblock::Undelivered(elements) => {
                 // The elements must be back before their clients' next commands run.
                 self.blocked.add_undelivered(elements);
                 self.blocked.return_undelivered(pass, env);
             }
-            ToNet::Compress(units) => proposals::compress(&units, pass, env),
-            ToNet::Import(units) => proposals::import(&units, pass, env),
-            ToNet::OfferSettings => proposals::seed_settings(pass, env),
-            ToNet::Hotkeys(arguments) => proposals::exchange_hotkeys(&arguments, pass, env),
-            ToNet::WithdrawPressure(member) => proposals::withdraw_pressure(member, pass, env),
-            ToNet::ReportMemory(report) => proposals::report_memory(report, pass, env),
-            ToNet::Evict { index, victims } => proposals::evict(index, &victims, pass, env),
-            ToNet::Answer { connection, reply } => self.answer(ring, connection, &reply),
-            ToNet::Report { connection, raft, engine } => {
+        }
+    }
+
+    fn on_observation(&mut self, ring: &mut Ring, message: Observation) {
+        let Self { env, clients, .. } = self;
+        match message {
+            Observation::Notable(notable) => self.stats.log_notable(notable, clients, env),
+            Observation::ScriptLines(client, lines) => self.on_script_lines(ring, client, &lines),
+            Observation::ScriptsRan(scripts) => self.on_scripts_ran(ring, scripts),
+            Observation::ScriptDenials(denials) => {
+                self.users.log_script_denials(denials, clients, env)
+            }
+        }
+    }
+
+    fn on_cluster_change(&mut self, ring: &mut Ring, message: ClusterChange) {
+        let Self { env, clients, .. } = self;
+        match message {
+            ClusterChange::Leaderless(clock_ms) => self.on_leaderless(ring, clock_ms),
+            ClusterChange::Users(acl) => self.users.replace(ring, acl, clients, env),
+            ClusterChange::Shard(shard) => self.on_shard_changed(ring, shard),
+            ClusterChange::LeaderMoved { former, leader } => {
+                sentinel::publish_switch(ring, &former, &leader, clients, env);
+            }
+        }
+    }
+
+    fn on_proposal(&mut self, message: Proposal) {
+        let Self { env, clients, pass, .. } = self;
+        match message {
+            Proposal::Compress(units) => proposals::compress(&units, pass, env),
+            Proposal::Import(units) => proposals::import(&units, pass, env),
+            Proposal::OfferSettings => proposals::seed_settings(pass, env),
+            Proposal::Hotkeys(arguments) => proposals::exchange_hotkeys(&arguments, pass, env),
+            Proposal::WithdrawPressure(member) => proposals::withdraw_pressure(member, pass, env),
+            Proposal::ReportMemory(report) => proposals::report_memory(report, pass, env),
+            Proposal::Evict { index, victims } => proposals::evict(index, &victims, pass, env),
+            Proposal::ReportSubscriptions => pubsub::report_if_any(clients, pass, env),
+            Proposal::DropSubscribers(members) => pubsub::drop_members(&members, pass, env),
+        }
+    }
+
+    fn on_completion(&mut self, ring: &mut Ring, message: Completion) {
+        let Self { clients, pass, .. } = self;
+        match message {
+            Completion::Answer { connection, reply } => self.answer(ring, connection, &reply),
+            Completion::Report { connection, raft, engine } => {
                 self.finish_wait(ring, connection, |wait, session, view, reply| {
                     commands::finish_report(wait, &raft, &engine, session, view, reply);
                 });
             }
-            ToNet::Migrated { connection, sent } => {
+            Completion::Migrated { connection, sent } => {
                 let client = clients.get_mut(connection);
                 if let Some(reply) = self.migrate.on_sent(client, sent, pass) {
                     self.answer(ring, connection, &reply);
                 }
             }
-            ToNet::LeaderMoved { former, leader } => {
-                sentinel::publish_switch(ring, &former, &leader, clients, env);
+            Completion::HandedOut(connection) => self.on_pre_replicated(ring, connection),
+        }
+    }
+
+    fn on_connection_order(&mut self, ring: &mut Ring, message: ConnectionOrder) {
+        let Self { env, clients, .. } = self;
+        match message {
+            ConnectionOrder::Replica(connection, message) => {
+                replicas::feed(ring, connection, message, clients, env);
             }
-            ToNet::Accepted(socket) => self.adopt(ring, socket, ListenerKind::Data),
-            ToNet::OwnThread(socket) => self.adopt_own_thread(ring, socket),
-            ToNet::Survey { id, survey } => self.on_survey(ring, id, &survey),
-            ToNet::Surveyed(id, response) => self.surveys.on_local_response(id, *response),
-            ToNet::NodeMessagesMissed => self.on_node_messages_missed(ring),
-            ToNet::ReportSubscriptions => pubsub::report_if_any(clients, pass, env),
-            ToNet::DropSubscribers(members) => pubsub::drop_members(&members, pass, env),
-            ToNet::HandedOut(connection) => self.on_pre_replicated(ring, connection),
-            ToNet::Move(request) => self.move_clients(ring, request),
-            ToNet::Stop => self.stop(ring),
+            ConnectionOrder::Accepted(socket) => self.adopt(ring, socket, ListenerKind::Data),
+            ConnectionOrder::OwnThread(socket) => self.adopt_own_thread(ring, socket),
+            ConnectionOrder::Move(request) => self.move_clients(ring, request),
+            ConnectionOrder::Stop => self.stop(ring),
+        }
+    }
+
+    fn on_exchange(&mut self, ring: &mut Ring, message: Exchange) {
+        let Self { env, clients, .. } = self;
+        match message {
+            Exchange::RedirectBroken(connection) => {
+                tracking::on_redirect_broken(ring, connection, clients, env);
+            }
+            Exchange::Survey { id, survey } => self.on_survey(ring, id, &survey),
+            Exchange::Surveyed(id, response) => self.surveys.on_local_response(id, *response),
+            Exchange::NodeMessagesMissed => self.on_node_messages_missed(ring),
         }
     }
 

@@ -9,8 +9,8 @@ use crate::engine::state::sessions::notes::Address;
 use crate::level::Level;
 use crate::net::ring::OwnedRing;
 use crate::node::memory::Ledger;
-use crate::node::shared::mail::{Mailbox, Pending, ToApply, ToRaft};
-use crate::node::shared::session::ReplyMode;
+use crate::node::shared::mail::{ForPeers, Mailbox, Pending, ToApply, ToRaft};
+use crate::node::shared::session::{ListenerKind, ReplyMode};
 use crate::node::shared::settings::SharedSettings;
 use crate::node::shared::stats::commandlog::LogKind;
 use crate::node::shared::status::long_script::{self, Stall};
@@ -99,7 +99,7 @@ fn a_skipped_reply_stays_skipped_while_its_command_is_held_back() {
     fixture.receive(b"CLIENT REPLY SKIP\r\n");
     let bytes = set(3 << 20);
     bytes.chunks(1 << 20).for_each(|part| fixture.receive(part));
-    assert!(matches!(fixture.to_raft.try_recv(), Ok(ToRaft::HandOut { .. })));
+    assert!(matches!(fixture.to_raft.try_recv(), Ok(ToRaft::Peers(ForPeers::HandOut { .. }))));
     assert_eq!(fixture.client().session.replies, ReplyMode::SkipNext);
     fixture.role.on_pre_replicated(&mut fixture.ring, fixture.connection);
     assert_eq!((fixture.client().outstanding, *fixture.client().hold() == Hold::None), (1, true));
@@ -221,7 +221,7 @@ fn only_a_transaction_that_writes_is_pre_replicated() {
         bytes.chunks(1 << 20).for_each(|part| fixture.receive(part));
         fixture.receive(b"EXEC\r\n");
         let asked = fixture.to_raft.try_recv();
-        assert_eq!(matches!(asked, Ok(ToRaft::HandOut { .. })), is_pre_replicated);
+        assert_eq!(matches!(asked, Ok(ToRaft::Peers(ForPeers::HandOut { .. }))), is_pre_replicated);
     }
 }
 

@@ -15,7 +15,7 @@ use crate::node::cluster::recovery::{Attempt, give_way};
 use crate::node::sharding::Local;
 use crate::node::shared::contact::alone;
 use crate::node::shared::mail::admin::{Admin, Awaited};
-use crate::node::shared::mail::{AdminCommand, FailoverTarget, ToApply};
+use crate::node::shared::mail::{AdminCommand, ApplyRequest, FailoverTarget};
 use crate::numbers::{Boot, MemberId, Millis};
 
 impl RaftRole {
@@ -35,7 +35,7 @@ impl RaftRole {
             AdminCommand::ResetStats => {
                 self.shared.clients.counters.reset();
                 self.shared.observed.reset_counts();
-                self.apply.send(ToApply::ResetStats);
+                self.apply.send(ApplyRequest::ResetStats);
                 self.answers.ok(admin);
             }
             AdminCommand::WaitReady { timeout_ms, goal } => {
@@ -88,9 +88,9 @@ impl RaftRole {
                 member.compact_through(applied_index(&self.shared.apply));
                 self.answers.ok(admin);
             }
-            AdminCommand::Digest => self.apply.send(ToApply::Digest { client, protocol }),
+            AdminCommand::Digest => self.apply.send(ApplyRequest::Digest { client, protocol }),
             AdminCommand::Execute { database, words } => {
-                self.apply.send(ToApply::Execute { client, protocol, database, words });
+                self.apply.send(ApplyRequest::Execute { client, protocol, database, words });
             }
             AdminCommand::Failover { target, timeout_ms } => {
                 self.fail_over(admin, target.as_ref(), timeout_ms);

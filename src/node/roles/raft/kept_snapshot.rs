@@ -11,8 +11,7 @@ use crate::config::SnapshotInterval;
 use crate::engine::base::pools::Pool::Replication;
 use crate::node::shared::Shared;
 use crate::node::shared::mail::{MakingNews, MakingOrder};
-use crate::node::shared::status::kept_snapshot::KeptSnapshot;
-use crate::node::shared::status::kept_snapshot::Snapshot;
+use crate::node::shared::status::kept_snapshot::{KeptSnapshot, Snapshot};
 use crate::numbers::{Index, MemberId, Millis};
 
 /// The snapshot is dropped once less than this share of the replication pool is free, as a divisor.

@@ -8,7 +8,7 @@ use super::member::MemberState;
 use crate::logging;
 use crate::node::shared::Shared;
 use crate::node::shared::mail::admin::Answers;
-use crate::node::shared::mail::{Mailbox, ToNet};
+use crate::node::shared::mail::{Mailbox, Proposal, ToNet};
 use crate::node::shared::stats::Observed;
 use crate::node::shared::status::RaftStatus;
 use crate::numbers::{MemberId, Millis};
@@ -18,7 +18,7 @@ use crate::raft::{Raft, RoleKind};
 pub(super) struct LeaderWatch {
     /// The last known leader and its client address.
     leader: Option<(MemberId, String)>,
-    /// The last [`ToNet::Leaderless`].
+    /// The last [`Leaderless`](crate::node::shared::mail::ClusterChange::Leaderless).
     reported_ms: Option<Millis>,
 }
 
@@ -52,7 +52,7 @@ impl LeaderWatch {
         }
         shared.raft.leads.store(leads, Ordering::Release);
         if leads && !led && !shared.apply.has_cluster_settings.load(Ordering::Acquire) {
-            proposer.send(ToNet::OfferSettings);
+            proposer.send(Proposal::OfferSettings);
         }
         (member.role, member.term, member.leader) = (role, term, leader);
         self.announce_leader(&member.raft, answers, &shared.observed);

@@ -10,7 +10,7 @@ use crate::net::peer::Links;
 use crate::net::ring::Ring;
 use crate::node::cluster::snapshots::incoming::IncomingSnapshot;
 use crate::node::cluster::snapshots::outgoing::OutgoingSnapshots;
-use crate::node::shared::mail::{Mailbox, ToApply};
+use crate::node::shared::mail::{Mailbox, SnapshotOrder, ToApply};
 use crate::numbers::{ClusterId, Index, MemberId, Millis, Term};
 use crate::raft::message::{Body, Message};
 use crate::raft::slow::Monitor;
@@ -146,7 +146,7 @@ impl MemberState {
         self.outgoing.forget_all();
         if self.incoming.is_busy() {
             self.incoming.abandon();
-            apply.send(ToApply::DropSnapshot);
+            apply.send(SnapshotOrder::Drop);
         }
     }
 }

@@ -8,7 +8,7 @@ use crate::engine::base::pools::Pool;
 use crate::node::memory::share::Demand;
 use crate::node::memory::{MemoryLimit, Source};
 use crate::node::shared::Shared;
-use crate::node::shared::mail::{Mailbox, ToNet};
+use crate::node::shared::mail::{Mailbox, Proposal, ToNet};
 use crate::node::shared::settings::Live;
 use crate::node::shared::status::ApplyStatus;
 use crate::numbers::Millis;
@@ -58,7 +58,7 @@ impl MemoryReporter {
         if shared.apply.memory_report() != Some(report) && !self.proposed.is_some_and(is_in_flight)
         {
             self.proposed = Some((report, now_ms));
-            proposer.send(ToNet::ReportMemory(report));
+            proposer.send(Proposal::ReportMemory(report));
         }
     }
 

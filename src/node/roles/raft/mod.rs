@@ -3,8 +3,9 @@
 //! for the apply role.
 //!
 //! This file has the pass and the tick, and so fixes the order of all effects. The role also
-//! dispatches administrative commands (`admin`), carries out the decisions of
-//! [`crate::node::cluster::bootstrap`] (`bootstrap`), and reports its status (`reporting`).
+//! handles its other messages (`inbox`), dispatches administrative commands (`admin`), carries out
+//! the decisions of [`crate::node::cluster::bootstrap`] (`bootstrap`), and reports its status
+//! (`reporting`).
 //!
 //! Every other file is a component. It owns its state, knows nothing of the role, and borrows only
 //! the parts that it needs.
@@ -19,6 +20,7 @@ mod consistency;
 mod contact;
 mod departures;
 mod failover;
+mod inbox;
 mod kept_snapshot;
 mod leader_stall;
 mod leadership;
@@ -70,7 +72,7 @@ use self::replica_waits::ReplicaWaits;
 use self::replication_pool::ReplicationPool;
 use self::settings::RaftSettings;
 use self::sharding::ShardWatch;
-use self::silent_members::{SilentMembers, skip_blocked_clients};
+use self::silent_members::SilentMembers;
 use self::slow_members::SlowMembers;
 use self::takeover::Takeover;
 use self::upgrade::{Upgrade, cluster_key};
@@ -86,9 +88,9 @@ use crate::node::cluster::recovery::{Outcome, Recovery};
 use crate::node::memory::Pressure;
 use crate::node::shared::Shared;
 use crate::node::shared::contact::Credentials;
-use crate::node::shared::mail::admin::{Admin, Answers, Awaited};
+use crate::node::shared::mail::admin::{Answers, Awaited};
 use crate::node::shared::mail::payloads::membership::Standing;
-use crate::node::shared::mail::{ClientHandle, Mailbox, Run, ToApply, ToNet, ToRaft};
+use crate::node::shared::mail::{ClientHandle, ClusterNews, Mailbox, Run, ToApply, ToNet, ToRaft};
 use crate::node::shared::settings::Live;
 use crate::node::shared::status::ApplyStatus;
 use crate::node::shared::status::state::{NodeEvent, NodeState};
@@ -331,31 +333,7 @@ impl RaftRole {
 
     #[inline]
     fn on_message(&mut self, ring: &mut Ring, message: ToRaft) {
-        let now_ms = self.now.monotonic_ms;
         match (message, &mut self.member) {
-            (ToRaft::Admin { client, protocol, command }, _) => {
-                self.on_admin(ring, Admin { client, protocol }, command);
-            }
-            (ToRaft::Polled(round), _) => self.on_bootstrap(Event::Polled(round)),
-            (ToRaft::Found { cluster, founders: nodes, clock_correction_ms }, _) => {
-                if self.member.is_none() {
-                    self.timekeeper.correct(clock_correction_ms, &self.shared.raft);
-                }
-                self.on_bootstrap(Event::Agreed { cluster, nodes });
-            }
-            (ToRaft::Joined(result), _) => self.on_bootstrap(Event::Joined(result)),
-            (ToRaft::Report(request), _) => self.report(request),
-            (ToRaft::Hotkeys(client, protocol), _) => self.forward_hotkeys(client, protocol),
-            (ToRaft::Standing(sender), _) => self.send_standing(&sender),
-            (ToRaft::Stop, _) => self.stop(),
-            (ToRaft::Survived, _) => {}
-            (ToRaft::HandOut { client, .. }, None) => self.answers.handed_out(client),
-            (ToRaft::Submit { stream, ticket, .. } | ToRaft::Read { stream, ticket }, None) => {
-                // The net roles refuse all commands until the node is in a cluster.
-                log::error!("bug: net role {stream} submitted batch {ticket} without a cluster");
-            }
-            // The other messages answer something that only a member does.
-            (_, None) => {}
             (ToRaft::Submit { stream, ticket, payload }, Some(member)) => {
                 member.raft.submit(stream, ticket, payload);
             }
@@ -366,40 +344,18 @@ impl RaftRole {
             (ToRaft::ReadIndex { stream, ticket }, Some(member)) => {
                 member.raft.submit_read(stream, ticket);
             }
-            (ToRaft::HandOut { client, attachments }, Some(member)) => {
-                self.pacing.large_writes.push(client, &attachments);
-                self.pacing.start_large_writes(ring, member);
+            (ToRaft::Submit { stream, ticket, .. } | ToRaft::Read { stream, ticket }, None) => {
+                // The net roles refuse all commands until the node is in a cluster.
+                log::error!("bug: net role {stream} submitted batch {ticket} without a cluster");
             }
-            (ToRaft::SnapshotMaking { number, news }, Some(member)) => {
-                member.on_making_news(number, news, now_ms);
-            }
-            (ToRaft::SnapshotRead { transfer, result }, Some(member)) => {
-                self.shared.raft.snapshot_chunks_read.fetch_add(1, Ordering::Relaxed);
-                let installed = member.on_chunk_read(ring, &self.apply, transfer, result);
-                if let Some((index, configuration)) = installed {
-                    self.on_configuration(index, &configuration);
-                }
-            }
-            (ToRaft::PassOver(ids), Some(member)) => skip_blocked_clients(&mut member.raft, &ids),
-            (ToRaft::Waiting(ids), Some(member)) => member.raft.await_receipts(ids),
-            (ToRaft::Served(id), Some(member)) => member.raft.tell_commits(|it| it == id),
-            (ToRaft::Finding(finding), Some(MemberState { raft, links, .. })) => {
-                links.tell_finding(ring, finding);
-                self.consistency.on_digest(raft, &self.shared.lifecycle, raft.id(), finding);
-            }
-            (ToRaft::Usage { batch, dropped }, Some(member)) => {
-                member.links.counters.usage_reports_dropped += dropped;
-                self.usage.outgoing.push(batch);
-            }
-            (ToRaft::Witnesses(news), Some(member)) => {
-                let cluster = member.cluster();
-                let outcome = self.recovery.on_probe(&mut member.raft, cluster, news, now_ms);
-                self.on_recovery(ring, outcome);
-            }
-            (ToRaft::DryRun(result), Some(member)) => {
-                let outcome = self.recovery.on_dry_run(&mut member.raft, result);
-                self.on_recovery(ring, outcome);
-            }
+            (ToRaft::ReadIndex { .. }, None) | (ToRaft::Survived, _) => {}
+            (ToRaft::Request(message), _) => self.on_request(ring, message),
+            (ToRaft::Bootstrap(message), _) => self.on_bootstrap_news(message),
+            (ToRaft::Snapshot(message), _) => self.on_snapshot_news(ring, message),
+            (ToRaft::Blocked(message), _) => self.on_blocked_news(message),
+            (ToRaft::Peers(message), _) => self.on_data_for_peers(ring, message),
+            (ToRaft::Recovery(message), _) => self.on_recovery_news(ring, message),
+            (ToRaft::Shutdown(message), _) => self.on_shutdown_step(message),
         }
     }
 
@@ -504,7 +460,7 @@ impl RaftRole {
             hand_over(raft);
         }
         if state == NodeState::Removed && !mem::replace(&mut self.is_removal_reported, true) {
-            self.apply.send(ToApply::Removed);
+            self.apply.send(ClusterNews::Removed);
         }
         self.upgrade.tick(raft, links, (shared, &self.live), now_ms);
         self.consistency.tick(raft, &shared.apply, now_ms);
@@ -626,11 +582,11 @@ impl RaftRole {
         let Some(member) = &mut self.member else { return };
         match outcome {
             Outcome::Nothing => {}
-            Outcome::DryRun(entries) => self.apply.send(ToApply::DryRun(entries)),
+            Outcome::DryRun(entries) => self.apply.send(ClusterNews::DryRun(entries)),
             Outcome::Refused(admin, error) => self.answers.error(admin, &error),
             Outcome::Recovered { cluster, index, admin } => {
                 member.leave_peers(ring, &self.apply, cluster);
-                self.apply.send(ToApply::Recovered { index });
+                self.apply.send(ClusterNews::Recovered { index });
                 if let Some(admin) = admin {
                     self.answers.await_configuration(admin, index, Awaited::Created);
                 }

@@ -17,7 +17,7 @@ use crate::engine::base::pools::Pool::Replication;
 use crate::net::ring::Ring;
 use crate::node::memory::{Charge, Ledger, Stage, gauge};
 use crate::node::shared::Shared;
-use crate::node::shared::mail::{Mailbox, ToApply};
+use crate::node::shared::mail::{Mailbox, SnapshotOrder, ToApply};
 use crate::node::shared::status::ApplyStatus;
 use crate::raft::Raft;
 
@@ -107,6 +107,6 @@ pub(super) fn make_room_for_snapshot(
             old >> 20,
             state.last_index
         );
-        apply.send(ToApply::DiscardState);
+        apply.send(SnapshotOrder::DiscardState);
     }
 }

@@ -10,10 +10,9 @@ use crate::net::peer::Links;
 use crate::net::resolve::set_learned_hosts;
 use crate::node::cluster::lifecycle::readiness::{self, Obstacle, READY_STREAM};
 use crate::node::overview;
-use crate::node::shared::mail::node_message::OtherMember;
-use crate::node::shared::mail::node_message::OtherMembers;
+use crate::node::shared::mail::node_message::{OtherMember, OtherMembers};
 use crate::node::shared::mail::payloads::membership::Ready;
-use crate::node::shared::mail::{ClientHandle, ReportRequest, ToApply};
+use crate::node::shared::mail::{ApplyRequest, ClientHandle, ReportRequest};
 use crate::node::shared::stats::report::RaftReport;
 use crate::node::shared::status::state::NodeState;
 use crate::numbers::Millis;
@@ -41,12 +40,12 @@ pub(super) fn publish_other_members(
 impl RaftRole {
     pub(super) fn report(&self, request: ReportRequest) {
         let report = self.refilled(RaftReport::default());
-        self.apply.send(ToApply::Report(request, Box::new(report)));
+        self.apply.send(ApplyRequest::Report(request, Box::new(report)));
     }
 
     pub(super) fn forward_hotkeys(&self, client: ClientHandle, protocol: Protocol) {
         let members = self.member.iter().flat_map(|it| &it.raft.configuration().members);
-        self.apply.send(ToApply::Hotkeys(client, protocol, members.map(|it| it.id).collect()));
+        self.apply.send(ApplyRequest::Hotkeys(client, protocol, members.map(|it| it.id).collect()));
     }
 
     #[inline]

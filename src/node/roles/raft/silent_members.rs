@@ -6,7 +6,7 @@ use crate::base::limits::{SILENCE_CHECK_MS, SILENT_TIMEOUTS};
 use crate::engine::command::batch::Batch;
 use crate::engine::command::lookup;
 use crate::level::RETURNS;
-use crate::node::shared::mail::{Mailbox, ToApply};
+use crate::node::shared::mail::{ClusterNews, Mailbox, ToApply};
 use crate::numbers::{Index, MemberId, Millis};
 use crate::raft::types::Payload;
 use crate::raft::{Raft, RoleKind};
@@ -52,7 +52,7 @@ impl SilentMembers {
         }
         if !silent.is_empty() {
             let known = |id| Some((id, raft.known_to(id)?));
-            apply.send(ToApply::Silent(silent.into_iter().filter_map(known).collect()));
+            apply.send(ClusterNews::Silent(silent.into_iter().filter_map(known).collect()));
         }
     }
 

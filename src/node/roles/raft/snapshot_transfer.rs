@@ -9,7 +9,7 @@ use crate::level::{LEVELS, Level};
 use crate::net::frame::{SnapshotBody, SnapshotMessage};
 use crate::net::ring::Ring;
 use crate::node::cluster::snapshots::incoming::Arrived;
-use crate::node::shared::mail::{Mailbox, MakingNews, SnapshotProgress, ToApply};
+use crate::node::shared::mail::{Mailbox, MakingNews, SnapshotOrder, SnapshotProgress, ToApply};
 use crate::node::shared::stats::report::SnapshotReport;
 use crate::node::shared::status::kept_snapshot::KeptSnapshot;
 use crate::numbers::{Index, MemberId, Millis};
@@ -52,7 +52,7 @@ impl MemberState {
         }
         while let Some((number, order)) = self.outgoing.next_order() {
             if !self.serve_from_kept(kept_snapshot, (number, order), now_ms) {
-                apply.send(ToApply::MakeSnapshot { number, order });
+                apply.send(SnapshotOrder::Make { number, order });
             }
             worked = true;
         }
@@ -68,7 +68,7 @@ impl MemberState {
     ) {
         if let Some((from, last_index)) = self.incoming.take_overtaken(self.raft.commit_index()) {
             log::info!("refusing the snapshot from member {from}: the log has overtaken it");
-            apply.send(ToApply::DropSnapshot);
+            apply.send(SnapshotOrder::Drop);
             self.refuse_snapshot(ring, from, last_index);
         }
         for id in self.outgoing.take_stalled(now_ms) {
@@ -90,7 +90,7 @@ impl MemberState {
             outgoing.forget(id);
         }
         if incoming.forget(id) {
-            apply.send(ToApply::DropSnapshot);
+            apply.send(SnapshotOrder::Drop);
         }
     }
 
@@ -161,25 +161,25 @@ impl MemberState {
                     Level::LOWEST
                 );
                 self.incoming.abandon();
-                apply.send(ToApply::DropSnapshot);
+                apply.send(SnapshotOrder::Drop);
                 self.refuse_snapshot(ring, from, last_index);
             }
             Ok(Arrived::First { transfer, is_again }) => {
                 if !is_again {
                     log::info!("receiving a snapshot at index {last_index} from member {from}");
                 }
-                apply.send(ToApply::BeginSnapshot { transfer });
+                apply.send(SnapshotOrder::Begin { transfer });
                 if let Some(message) = self.incoming.acknowledgement(self.id()) {
                     self.links.send_snapshot(ring, message);
                 }
             }
             Ok(Arrived::Next { transfer, payload }) => {
-                apply.send(ToApply::ReadSnapshot { transfer, payload });
+                apply.send(SnapshotOrder::Read { transfer, payload });
             }
             Ok(Arrived::Stray) => {}
             Err(error) => {
                 log::warn!("refusing the snapshot from member {from}: {error}");
-                apply.send(ToApply::DropSnapshot);
+                apply.send(SnapshotOrder::Drop);
                 self.refuse_snapshot(ring, from, last_index);
             }
         }
@@ -230,14 +230,14 @@ impl MemberState {
         let configuration = Arc::clone(&state.configuration);
         let level = Level::announced(state.announced(LEVELS));
         if last_index != index || !self.raft.install_snapshot(state) {
-            apply.send(ToApply::DropSnapshot);
+            apply.send(SnapshotOrder::Drop);
             self.refuse_snapshot(ring, from, index);
             return None;
         }
         log::info!("installed the snapshot at index {index} from member {from}");
         self.incoming.received += 1;
         self.snapshot_end = (index, term);
-        apply.send(ToApply::InstallSnapshot { transfer, level });
+        apply.send(SnapshotOrder::Install { transfer, level });
         Some((index, configuration))
     }
 

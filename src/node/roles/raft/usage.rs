@@ -11,7 +11,7 @@ use crate::base::limits::USAGE_QUEUE_BYTES_MAX;
 use crate::net::frame::UsageBatch;
 use crate::net::peer::Links;
 use crate::net::ring::Ring;
-use crate::node::shared::mail::{Mailbox, Queued, ToApply};
+use crate::node::shared::mail::{ClusterNews, Mailbox, Queued, ToApply};
 
 #[derive(Default)]
 pub(super) struct UsageExchange {
@@ -35,7 +35,7 @@ impl UsageExchange {
                 links.counters.usage_reports_dropped += batch.count();
             } else {
                 links.counters.usage_reports_received += batch.count();
-                apply.send(ToApply::Usage(Queued::new(batch, bytes, &self.queued)));
+                apply.send(ClusterNews::Usage(Queued::new(batch, bytes, &self.queued)));
             }
         }
     }

@@ -14,8 +14,7 @@ use crate::base::limits::{
     MIGRATION_BUSY_MS, MIGRATION_CATCH_UP_MS, MIGRATION_FROZEN_MS, MIGRATION_SILENCE_MS,
     MIGRATION_WINDOW_BYTES,
 };
-use crate::engine::base::skew::Skew;
-use crate::engine::base::skew::TargetClock;
+use crate::engine::base::skew::{Skew, TargetClock};
 use crate::node::host::tasks::{sleep, timeout_at};
 use crate::node::sharding::clocks;
 use crate::node::sharding::link::{LinkError, ShardLink, Target};

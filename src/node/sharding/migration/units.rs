@@ -15,7 +15,7 @@ use crate::client::Reply;
 use crate::engine::types::string::compression::LOAD_WAIT;
 use crate::node::host::tasks;
 use crate::node::sharding::link::ShardLink;
-use crate::node::shared::mail::ToApply;
+use crate::node::shared::mail::BackgroundNews;
 use crate::node::shared::mail::payloads::migration::{Backlog, Feed, Item, Order};
 use crate::shard::{self, JobId, Progress, Request, View};
 
@@ -78,7 +78,7 @@ impl<'a> Units<'a> {
             items: sender,
             backlog: Arc::clone(&units.backlog),
         };
-        node.apply.send(ToApply::Migration(Order::Begin(Box::new(feed))));
+        node.apply.send(BackgroundNews::Migration(Order::Begin(Box::new(feed))));
         Ok(units)
     }
 
@@ -181,7 +181,7 @@ impl<'a> Units<'a> {
         }
         let queued = self.backlog.queued.fetch_sub(payload.len(), AcqRel);
         if queued >= MIGRATION_QUEUE_BYTES && queued - payload.len() < MIGRATION_QUEUE_BYTES {
-            self.node.apply.send(ToApply::Migration(Order::Wake));
+            self.node.apply.send(BackgroundNews::Migration(Order::Wake));
         }
         let is_due = !payload.is_empty() || self.sent_at.elapsed() >= KEEPALIVE_INTERVAL;
         if is_due { self.send(&payload).await } else { Ok(()) }
@@ -217,6 +217,6 @@ impl Drop for Units<'_> {
         self.node.shared.shards.own.unconfirmed_bytes.store(0, Relaxed);
         // The apply role must find the channel closed when it wakes up.
         self.items = flume::unbounded().1;
-        self.node.apply.send(ToApply::Migration(Order::Wake));
+        self.node.apply.send(BackgroundNews::Migration(Order::Wake));
     }
 }

@@ -5,6 +5,7 @@ use super::{ClientHandle, JoinError, Mailbox, ToNet};
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::net::peer::ClusterKey;
 use crate::node::shared::contact::refusal::NodeRefusal;
+use crate::node::shared::mail::{ClusterChange, Completion};
 use crate::numbers::{Boot, ClusterId, Index, MemberId, Millis};
 use crate::raft::TransferError;
 use crate::raft::types::Configuration;
@@ -22,7 +23,7 @@ impl Admin {
         let mut reply = Reply::new(self.protocol);
         write(&mut reply);
         let connection = self.client.connection;
-        net.send(ToNet::Answer { connection, reply: reply.buffer });
+        net.send(Completion::Answer { connection, reply: reply.buffer });
     }
 }
 
@@ -52,7 +53,7 @@ impl Answers {
 
     /// Tells the net role that this client's attachments have been pre-replicated.
     pub(crate) fn handed_out(&self, client: ClientHandle) {
-        self.nets[usize::from(client.stream)].send(ToNet::HandedOut(client.connection));
+        self.nets[usize::from(client.stream)].send(Completion::HandedOut(client.connection));
     }
 
     pub(crate) fn await_configuration(&mut self, admin: Admin, index: Index, awaited: Awaited) {
@@ -130,11 +131,11 @@ impl Answers {
 
     /// Notifies the clients of the Sentinel port, which all belong to the first net role.
     pub(crate) fn tell_leader_moved(&self, former: String, leader: String) {
-        self.nets[0].send(ToNet::LeaderMoved { former, leader });
+        self.nets[0].send(ClusterChange::LeaderMoved { former, leader });
     }
 
     pub(crate) fn report_leaderless(&self, clock_ms: Option<Millis>) {
-        self.nets.iter().for_each(|net| net.send(ToNet::Leaderless(clock_ms)));
+        self.nets.iter().for_each(|net| net.send(ClusterChange::Leaderless(clock_ms)));
     }
 
     /// The mailbox through which another thread answers this client.
@@ -237,7 +238,7 @@ mod tests {
 
         fn replies(&self) -> Vec<String> {
             let text = |message| match message {
-                ToNet::Answer { reply, .. } => {
+                ToNet::Completion(Completion::Answer { reply, .. }) => {
                     String::from_utf8(reply).unwrap().replace("\r\n", "|")
                 }
                 _ => panic!("not an answer"),

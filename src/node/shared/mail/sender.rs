@@ -51,7 +51,13 @@ impl<T> Mailbox<T> {
         Self { ready, ..self }
     }
 
-    pub(crate) fn send(&self, message: T) {
+    #[inline]
+    pub(crate) fn send(&self, message: impl Into<T>) {
+        self.send_whole(message.into());
+    }
+
+    /// Not generic over the subject, so that it is compiled once for each receiver.
+    fn send_whole(&self, message: T) {
         self.send_without_waking(message);
         self.ready.set();
         if let Some(doorbell) = &self.doorbell {

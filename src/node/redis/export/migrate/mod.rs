@@ -18,7 +18,7 @@ use crate::net::ring::Connection;
 use crate::node::shared::mail::payloads::transfer::{SendError, Sent};
 
 use crate::node::shared::contact::{Credentials, Unreachable, dial};
-use crate::node::shared::mail::{Mailbox, ToNet};
+use crate::node::shared::mail::{Completion, Mailbox, ToNet};
 use crate::sys;
 
 /// A MIGRATE command and its progress.
@@ -103,7 +103,7 @@ pub(crate) fn dumped(reply: &[u8]) -> Vec<Dumped> {
     values.iter().map(value).collect()
 }
 
-/// Sends the values from a new thread, which reports back with [`ToNet::Migrated`].
+/// Sends the values from a new thread, which reports back with [`Completion::Migrated`].
 ///
 /// # Errors
 /// Fails if the thread cannot be started.
@@ -116,7 +116,7 @@ pub(crate) fn start(
 ) -> std::io::Result<()> {
     let work = move || {
         let sent = send(&target, replaces, &values);
-        net.send(ToNet::Migrated { connection, sent });
+        net.send(Completion::Migrated { connection, sent });
     };
     sys::spawn("migrate", work).map(drop)
 }

@@ -39,7 +39,7 @@ use crate::engine::types::string::compression::TRAINING_BYTES;
 use crate::node::memory::{Charge, Ledger};
 use crate::node::shared::Shared;
 use crate::node::shared::mail::payloads::transfer::Units;
-use crate::node::shared::mail::{Mailbox, ToApply, ToNet};
+use crate::node::shared::mail::{BackgroundNews, Mailbox, Proposal, ToApply};
 use crate::node::shared::status::RaftStatus;
 use crate::node::shared::status::importing::Importing;
 use crate::numbers::Millis;
@@ -84,7 +84,7 @@ impl Worker {
         sys::spawn("compress", move || {
             while queued.recv().is_ok_and(|job| done.send(job.run()).is_ok()) {
                 codec::free_context();
-                mailbox.send(ToApply::Compressed);
+                mailbox.send(BackgroundNews::Compressed);
             }
         })?;
         Ok(Self { jobs, outcomes })
@@ -180,7 +180,7 @@ impl Compression {
             };
             if let Some(batch) = self.next_command(engine, &shared.raft, is_enabled, node) {
                 self.is_proposing = true;
-                outbox.nets[0].send(ToNet::Compress(Box::new(Units { batch, count: 1 })));
+                outbox.nets[0].send(Proposal::Compress(Box::new(Units { batch, count: 1 })));
             }
         }
         self.charge.set(self.job_bytes + self.sweeper.held_bytes());

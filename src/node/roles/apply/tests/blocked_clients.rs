@@ -4,7 +4,7 @@ use super::*;
 use crate::engine::command::batch::Caller;
 use crate::engine::keyspace::SessionId;
 use crate::engine::state::blocked::{Served, WaitEnd};
-use crate::node::shared::mail::ClientHandle;
+use crate::node::shared::mail::{ClientHandle, ClusterNews, Unblock};
 use crate::numbers::MemberId;
 
 /// Two clients block on one list each, and entry 4 pushes an element to the first list.
@@ -34,7 +34,7 @@ impl Bench {
     /// The sessions unblocked since the last call, with their replies.
     fn ends(&self) -> Vec<(u64, String)> {
         let served = self.to_net.try_iter().filter_map(|message| match message {
-            ToNet::Served(served) => Some(served),
+            ToNet::Unblock(Unblock::Served(served)) => Some(served),
             _ => None,
         });
         let reply = |served: Served| match served.end {
@@ -62,7 +62,7 @@ fn elements_are_delivered_once_their_entry_is_settled() {
 #[test]
 fn a_removed_node_answers_all_its_blocked_clients() {
     let mut bench = with_blocked_clients();
-    bench.send(ToApply::Removed);
+    bench.send(ClusterNews::Removed);
     let refusal = format!("-{REMOVED}|");
     assert_eq!(bench.ends(), [(1, refusal.clone()), (2, refusal)]);
 }

@@ -12,7 +12,9 @@ use crate::level::Level;
 use crate::net::ring::{Connection, Ring};
 use crate::node::memory::Ledger;
 use crate::node::shared::mail::{
-    MakingNews, MakingOrder, Pending, SnapshotProgress, Source, Step, Wants,
+    ApplyRequest, ClientChange, ClusterChange, ClusterNews, Completion, Exchange, ForPeers,
+    MakingNews, MakingOrder, Observation, Pending, Proposal, Push, SnapshotNews, SnapshotOrder,
+    SnapshotProgress, Source, Step, Wants,
 };
 use crate::numbers::{Index, Ticket};
 use crate::raft::types::{Entry, Payload};
@@ -65,8 +67,8 @@ impl Bench {
         Self { role, apply, to_raft, to_net, connection }
     }
 
-    fn send(&mut self, message: ToApply) {
-        self.apply.send(message).unwrap();
+    fn send(&mut self, message: impl Into<ToApply>) {
+        self.apply.send(message.into()).unwrap();
         while self.role.turn() {}
     }
 
@@ -97,15 +99,20 @@ impl Bench {
 
     /// The messages to the net role, without the notices that follow every snapshot.
     fn for_clients(&self) -> impl Iterator<Item = ToNet> {
-        let is_notice =
-            |it: &ToNet| matches!(it, ToNet::ReportSubscriptions | ToNet::NodeMessagesMissed);
+        let is_notice = |it: &ToNet| {
+            matches!(
+                it,
+                ToNet::Proposal(Proposal::ReportSubscriptions)
+                    | ToNet::Exchange(Exchange::NodeMessagesMissed)
+            )
+        };
         self.to_net.try_iter().filter(move |message| !is_notice(message))
     }
 
     fn read(&mut self, transfer: u64, chunks: &[Payload]) {
-        self.send(ToApply::BeginSnapshot { transfer });
+        self.send(SnapshotOrder::Begin { transfer });
         for payload in chunks {
-            self.send(ToApply::ReadSnapshot { transfer, payload: payload.clone() });
+            self.send(SnapshotOrder::Read { transfer, payload: payload.clone() });
         }
     }
 }
@@ -134,11 +141,10 @@ fn queued_passes_are_answered_after_a_snapshot_is_installed() {
     bench.read(1, &chunks());
     let last = bench.to_raft.try_iter().last();
     let complete = SnapshotProgress::Complete { last_index: Index(9) };
-    assert!(
-        matches!(last, Some(ToRaft::SnapshotRead { transfer: 1, result: Ok(r) }) if r == complete)
-    );
+    let Some(ToRaft::Snapshot(news)) = last else { panic!("no news of the snapshot") };
+    assert!(matches!(news, SnapshotNews::Read { transfer: 1, result: Ok(r) } if r == complete));
     assert_eq!(bench.replies(), [""; 0], "nothing is decided yet");
-    bench.send(ToApply::InstallSnapshot { transfer: 1, level: Level::LOWEST });
+    bench.send(SnapshotOrder::Install { transfer: 1, level: Level::LOWEST });
     let reason = GiveUpReason::OutcomeUnknown;
     let given_up = GivenUp { stream: 0, ticket: Ticket(1), reason };
     bench.send(ToApply::Run(Box::new(Run { given_up: vec![given_up], ..Run::default() })));
@@ -158,7 +164,7 @@ fn a_read_never_sees_a_later_write_of_its_client() {
         if is_in_snapshot {
             run.committed.clear();
             bench.read(1, &chunks());
-            bench.send(ToApply::InstallSnapshot { transfer: 1, level: Level::LOWEST });
+            bench.send(SnapshotOrder::Install { transfer: 1, level: Level::LOWEST });
         }
         let reason = GiveUpReason::OutcomeUnknown;
         run.given_up.push(GivenUp { stream: 0, ticket: Ticket(2), reason });
@@ -174,7 +180,7 @@ fn a_late_read_index_does_not_revive_an_overtaken_read() {
     bench.wait(2, Wants::ReadIndex, Source::Reads, get_key());
     bench.wait(3, Wants::Commit, Source::Entry, Batch::default());
     bench.read(1, &chunks());
-    bench.send(ToApply::InstallSnapshot { transfer: 1, level: Level::LOWEST });
+    bench.send(SnapshotOrder::Install { transfer: 1, level: Level::LOWEST });
     let reason = GiveUpReason::OutcomeUnknown;
     let given_up = [1, 3].map(|it| GivenUp { stream: 0, ticket: Ticket(it), reason }).into();
     let reads = vec![ReadReady { stream: 0, ticket: Ticket(2), index: Index(8), at_ms: 0 }];
@@ -190,7 +196,8 @@ fn slow_commands_are_reported_before_their_replies() {
     bench.role.shared.observed.set(&settings.tunables());
     bench.wait(1, Wants::Turn, Source::Reads, get_key());
     let messages: Vec<ToNet> = bench.to_net.try_iter().collect();
-    let [ToNet::Notable(notable), ToNet::Replies(_)] = &messages[..] else {
+    let [ToNet::Observation(Observation::Notable(notable)), ToNet::Replies(_)] = &messages[..]
+    else {
         panic!("not a command and its reply")
     };
     assert_eq!(notable.len(), 1);
@@ -210,7 +217,7 @@ fn reads_that_wait_for_entries_lost_with_the_quorum_run_in_the_recovered_cluster
     bench.wait(1, Wants::ReadIndex, Source::Reads, reads);
     let ready = ReadReady { stream: 0, ticket: Ticket(1), index: Index(9), at_ms: 0 };
     bench.send(ToApply::Run(Box::new(Run { reads: vec![ready], ..Run::default() })));
-    bench.send(ToApply::Recovered { index: Index(2) });
+    bench.send(ClusterNews::Recovered { index: Index(2) });
     assert_eq!(bench.replies(), [""; 0], "the recovered cluster has not started");
     bench.send(tick(2));
     assert_eq!(bench.replies(), ["$4\r\nkept\r\n"]);
@@ -221,20 +228,23 @@ fn a_failed_snapshot_transfer_has_no_effect() {
     let mut bench = Bench::new();
     let chunks = chunks();
     bench.read(1, &chunks[..2]);
-    bench.send(ToApply::DropSnapshot);
-    bench.send(ToApply::ReadSnapshot { transfer: 1, payload: chunks[2].clone() });
+    bench.send(SnapshotOrder::Drop);
+    bench.send(SnapshotOrder::Read { transfer: 1, payload: chunks[2].clone() });
     assert_eq!(bench.to_raft.try_iter().count(), 2, "the late chunk is ignored");
     bench.read(2, &chunks[1..]);
     let first = bench.to_raft.try_iter().next();
-    assert!(matches!(first, Some(ToRaft::SnapshotRead { transfer: 2, result: Err(_) })));
+    assert!(matches!(
+        first,
+        Some(ToRaft::Snapshot(SnapshotNews::Read { transfer: 2, result: Err(_) }))
+    ));
     bench.read(3, &chunks);
-    bench.send(ToApply::InstallSnapshot { transfer: 3, level: Level::LOWEST });
+    bench.send(SnapshotOrder::Install { transfer: 3, level: Level::LOWEST });
     bench.wait(1, Wants::Turn, Source::Reads, get_key());
     assert_eq!(bench.replies(), ["$6\r\ntheirs\r\n"]);
 }
 
 fn order(number: u64, order: MakingOrder) -> ToApply {
-    ToApply::MakeSnapshot { number, order }
+    ToApply::Snapshot(SnapshotOrder::Make { number, order })
 }
 
 fn tick(index: u64) -> ToApply {
@@ -294,7 +304,7 @@ impl Bench {
 
     fn news(&self) -> Vec<(u64, MakingNews)> {
         let news = |message| match message {
-            ToRaft::SnapshotMaking { number, news } => (number, news),
+            ToRaft::Snapshot(SnapshotNews::Making { number, news }) => (number, news),
             _ => panic!("other news"),
         };
         self.to_raft.try_iter().map(news).collect()
@@ -432,7 +442,7 @@ fn user_changes_are_sent_once_per_run() {
     }
     bench.send(ToApply::Run(Box::new(run)));
     let reported = |message| match message {
-        ToNet::Users(acl) => Acl::users(&acl).count(),
+        ToNet::Cluster(ClusterChange::Users(acl)) => Acl::users(&acl).count(),
         _ => panic!("not users"),
     };
     let reported: Vec<usize> = bench.to_net.try_iter().map(reported).collect();
@@ -455,11 +465,11 @@ fn discarded_keys_are_never_read() {
         bench.replies()
     };
     bench.send(write(1, "set", &[b"key", b"old"]));
-    bench.send(ToApply::DiscardState);
+    bench.send(SnapshotOrder::DiscardState);
     assert_eq!(bench.role.machine.engine.keyspace.len(0), 0);
     assert_eq!(read(&mut bench, 1), ["OutcomeUnknown"]);
     bench.read(1, &chunks());
-    bench.send(ToApply::InstallSnapshot { transfer: 1, level: Level::LOWEST });
+    bench.send(SnapshotOrder::Install { transfer: 1, level: Level::LOWEST });
     assert_eq!(read(&mut bench, 2), [":1\r\n"]);
 }
 
@@ -471,7 +481,7 @@ fn installing_a_snapshot_cancels_the_one_being_written() {
     bench.send(order(1, MakingOrder::Grant { bytes: u64::MAX }));
     bench.read(1, &chunks());
     bench.to_raft.drain();
-    bench.send(ToApply::InstallSnapshot { transfer: 1, level: Level::LOWEST });
+    bench.send(SnapshotOrder::Install { transfer: 1, level: Level::LOWEST });
     bench.settle();
     assert_eq!(bench.news(), []);
 }
@@ -480,12 +490,14 @@ impl Bench {
     fn ask_digest(&mut self) {
         let client = ClientHandle { stream: 0, connection: self.connection };
         let protocol = Protocol::Resp2;
-        self.apply.send(ToApply::Digest { client, protocol }).unwrap();
+        self.apply.send(ApplyRequest::Digest { client, protocol }.into()).unwrap();
     }
 
     fn answer(&self) -> Option<String> {
         match self.to_net.try_recv() {
-            Ok(ToNet::Answer { reply, .. }) => Some(String::from_utf8(reply).unwrap()),
+            Ok(ToNet::Completion(Completion::Answer { reply, .. })) => {
+                Some(String::from_utf8(reply).unwrap())
+            }
             _ => None,
         }
     }
@@ -543,7 +555,7 @@ fn with_subscribers() -> Bench {
         name: name.to_vec(),
         subscribes: true,
     };
-    bench.send(ToApply::Subscriptions(vec![change(1, b"a"), change(2, b"b")]));
+    bench.send(ClientChange::Subscriptions(vec![change(1, b"a"), change(2, b"b")]));
     bench
 }
 
@@ -576,7 +588,7 @@ fn a_message_travels_with_the_reply_to_its_publisher() {
         texts.collect::<String>()
     };
     let shown = bench.to_net.try_iter().map(|message| match message {
-        ToNet::Published(it) => payloads(&it.content),
+        ToNet::Push(Push::Published(it)) => payloads(&it.content),
         ToNet::Replies(it) => {
             String::from_utf8(it.bytes).unwrap() + &payloads(&it.published.unwrap().content)
         }
@@ -593,7 +605,7 @@ fn entries_wait_for_a_net_role_that_falls_behind_with_its_messages() {
     let lost = |bench: &Bench| {
         let messages: Vec<_> = bench.for_clients().collect();
         let is_lost = |message: &ToNet| match message {
-            ToNet::Published(it) => it.content.is_lost,
+            ToNet::Push(Push::Published(it)) => it.content.is_lost,
             _ => panic!("not a message"),
         };
         messages.iter().map(is_lost).collect::<Vec<_>>()
@@ -610,7 +622,7 @@ fn entries_wait_for_a_net_role_that_falls_behind_with_its_messages() {
     bench.send(publishes(7, b"b", &payload, None));
     assert_eq!(lost(&bench), [false]);
     bench.read(1, &chunks());
-    bench.send(ToApply::InstallSnapshot { transfer: 1, level: Level::LOWEST });
+    bench.send(SnapshotOrder::Install { transfer: 1, level: Level::LOWEST });
     assert_eq!(lost(&bench), [true], "the entries in between are unknown");
 }
 
@@ -699,7 +711,7 @@ fn a_member_skips_the_consistency_checks_from_before_its_admission() {
     };
     [check(1), tick(2), check(3)].into_iter().for_each(|it| bench.send(it));
     let checked = bench.to_raft.try_iter().filter_map(|it| match it {
-        ToRaft::Finding(finding) => Some(finding.number),
+        ToRaft::Peers(ForPeers::Finding(finding)) => Some(finding.number),
         _ => None,
     });
     assert!(checked.eq([3]));

@@ -9,8 +9,7 @@ use crate::net::ring::{Connection, Ring};
 use crate::node::commands;
 use crate::node::roles::net::client::{Client, Closing};
 use crate::node::roles::net::env::Env;
-use crate::node::shared::session::Credential;
-use crate::node::shared::session::{ListenerKind, Session};
+use crate::node::shared::session::{Credential, ListenerKind, Session};
 use crate::numbers::Millis;
 use crate::tls::{Gate, Port};
 

@@ -28,7 +28,7 @@ use crate::node::roles::net::pass::Pass;
 use crate::node::roles::net::pass::proposals::command_id;
 use crate::node::shared::mail::node_message::NodeMessage;
 use crate::node::shared::mail::survey::Survey;
-use crate::node::shared::mail::{Segment, ToNet};
+use crate::node::shared::mail::{Push, Segment};
 use crate::node::shared::session::{LocalWork, Session, Transaction};
 use crate::node::shared::stats::activity::Sampler;
 use crate::node::shared::stats::monitor::{write_line, write_redated};
@@ -286,7 +286,7 @@ impl Monitor {
         };
         self.lines.clear();
         for net in &env.mailboxes.nets {
-            net.send(ToNet::Monitored(monitoring.hand_over(Arc::clone(&lines))));
+            net.send(Push::Monitored(monitoring.hand_over(Arc::clone(&lines))));
         }
     }
 

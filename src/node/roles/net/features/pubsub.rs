@@ -24,7 +24,7 @@ use crate::node::roles::net::client::{Client, Clients};
 use crate::node::roles::net::env::Env;
 use crate::node::roles::net::pass::Pass;
 use crate::node::roles::net::pass::proposals::command_id;
-use crate::node::shared::mail::{Source, ToApply};
+use crate::node::shared::mail::{ApplyRequest, Source};
 use crate::node::shared::session::subscriptions::SubscriptionChange;
 use crate::node::shared::session::{ListenerKind, LocalWork, Transaction};
 use crate::node::shared::status::state::NodeState;
@@ -225,7 +225,7 @@ pub(crate) fn query_cluster(client: &mut Client, arguments: &[Vec<u8>], pass: &m
 /// Forwards a PUBSUB subcommand to the apply role.
 pub(crate) fn query(client: &Client, question: &Question, pass: &mut Pass, env: &Env) {
     pass.flush_subscription_changes(env);
-    env.mailboxes.apply.send(ToApply::Pubsub {
+    env.mailboxes.apply.send(ApplyRequest::Pubsub {
         client: env.handle(client.connection),
         protocol: client.session.protocol,
         question: question.clone(),

@@ -10,7 +10,7 @@ use crate::node::roles::net::env::Env;
 use crate::node::roles::net::pass::Pass;
 use crate::node::roles::net::pass::proposals::command_id;
 use crate::node::shared::mail::payloads::transfer::{FromReplica, Request, ToReplica};
-use crate::node::shared::mail::{Source, ToApply};
+use crate::node::shared::mail::{ClientChange, Source};
 use crate::node::shared::session::ReplyMode;
 
 /// Runs a dummy read, so that this node has applied all acknowledged writes before the snapshot
@@ -107,5 +107,5 @@ pub(crate) fn on_closed(client: &Client, env: &Env) {
 }
 
 fn report(client: &Client, message: FromReplica, env: &Env) {
-    env.mailboxes.apply.send(ToApply::Replica(env.handle(client.connection), message));
+    env.mailboxes.apply.send(ClientChange::Replica(env.handle(client.connection), message));
 }

@@ -17,7 +17,7 @@ use crate::node::roles::net::client::waits::Hold;
 use crate::node::roles::net::env::Env;
 use crate::node::roles::net::pass::Pass;
 use crate::node::roles::net::pass::proposals::command_id;
-use crate::node::shared::mail::ToNet;
+use crate::node::shared::mail::Exchange;
 use crate::node::shared::mail::node_message::{NodeMessage, SurveyId};
 use crate::node::shared::mail::survey::{Findings, Response, Scope, Survey};
 use crate::numbers::{MemberId, Millis, Stream};
@@ -66,7 +66,7 @@ impl Surveys {
         let id = self.next_id(env);
         let survey = Arc::new(survey.clone());
         for net in &env.mailboxes.nets {
-            net.send(ToNet::Survey { id, survey: Arc::clone(&survey) });
+            net.send(Exchange::Survey { id, survey: Arc::clone(&survey) });
         }
         self.pending.push(PendingSurvey {
             id,

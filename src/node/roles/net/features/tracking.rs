@@ -20,7 +20,7 @@ use crate::node::roles::net::client::{Client, Clients};
 use crate::node::roles::net::env::Env;
 use crate::node::roles::net::pass::Pass;
 use crate::node::shared::mail::node_message::NodeMessage;
-use crate::node::shared::mail::{Invalidations, ToApply, ToNet};
+use crate::node::shared::mail::{ClientChange, Exchange, Invalidations};
 use crate::node::shared::session::Session;
 
 use super::node_messages;
@@ -41,14 +41,16 @@ pub(crate) fn report_change(client: &mut Client, env: &Env) {
         // The remote sessions of a plain client track its keys.
         let terms = terms.filter(|_| !client.is_plain());
         let client = env.subscriber(client.connection);
-        env.mailboxes.apply.send(ToApply::Tracking(Change { client, terms }));
+        env.mailboxes.apply.send(ClientChange::Tracking(Change { client, terms }));
     }
 }
 
 /// Reports `tracking-table-max-keys` to the apply role, once per node.
 pub(crate) fn report_table_limit(env: &Env) {
     if env.is_first() {
-        env.mailboxes.apply.send(ToApply::TrackedKeysMax(env.settings.tracking_table_max_keys));
+        env.mailboxes
+            .apply
+            .send(ClientChange::TrackedKeysMax(env.settings.tracking_table_max_keys));
     }
 }
 
@@ -125,7 +127,8 @@ pub(crate) fn flush_targets(ring: &mut Ring, clients: &mut Clients, env: &Env) {
 }
 
 fn report_broken(tracker: Subscriber, env: &Env) {
-    env.net(tracker.stream).send(ToNet::RedirectBroken(Connection::from_bits(tracker.connection)));
+    env.net(tracker.stream)
+        .send(Exchange::RedirectBroken(Connection::from_bits(tracker.connection)));
 }
 
 /// Notifies a client that its redirect target has disconnected.

@@ -14,7 +14,7 @@ use crate::node::roles::net::features::{pubsub, tracking};
 use crate::node::roles::net::memory::window::Window;
 use crate::node::roles::net::pass::Pass;
 use crate::node::roles::net::upstream::reader::{elements_of, string_of};
-use crate::node::shared::mail::{Queued, ToNet};
+use crate::node::shared::mail::{Push, Queued};
 use crate::numbers::{Millis, Ticket};
 
 use super::Forwarding;
@@ -229,7 +229,7 @@ impl Forwarding {
             None => tracking::deliver(ring, &all, clients, pass, env),
             Some(target) => {
                 let queued = Box::new(Queued::new(all, bytes, backlog));
-                env.net(target.stream).send(ToNet::Invalidations(queued));
+                env.net(target.stream).send(Push::Invalidations(queued));
             }
         }
     }

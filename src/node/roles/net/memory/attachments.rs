@@ -16,7 +16,7 @@ use crate::node::roles::net::client::verdict::{Request, Verdict};
 use crate::node::roles::net::client::waits::Reason;
 use crate::node::roles::net::env::Env;
 use crate::node::roles::net::pass::Pass;
-use crate::node::shared::mail::ToRaft;
+use crate::node::shared::mail::ForPeers;
 
 /// What the entry of a single SET adds to its value, with a key of ordinary length.
 const ENTRY_OVERHEAD_BYTES: usize = 384;
@@ -116,7 +116,9 @@ pub(crate) fn pre_replicate_transaction(client: &mut Client, env: &Env) -> Verdi
 
 /// Has the raft role send the attachments to the other members.
 fn pre_replicate(client: &Client, attachments: Vec<Attachment>, env: &Env) -> Reason {
-    env.mailboxes.raft.send(ToRaft::HandOut { client: env.handle(client.connection), attachments });
+    env.mailboxes
+        .raft
+        .send(ForPeers::HandOut { client: env.handle(client.connection), attachments });
     Reason::PreReplication
 }
 

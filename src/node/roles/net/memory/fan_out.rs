@@ -16,7 +16,7 @@ use crate::net::ring::{Connection, Ring};
 use crate::node::memory::gauge;
 use crate::node::memory::rule::{Decision, Demand, decide};
 use crate::node::roles::net::features::pubsub;
-use crate::node::shared::mail::{Queued, Replies, ToNet};
+use crate::node::shared::mail::{Push, Queued, Replies, ToNet};
 use crate::node::shared::session::Session;
 
 use super::pool::ClientMemory;
@@ -152,12 +152,12 @@ impl FanOut {
     ) -> bool {
         match message {
             _ if self.credit.is_pass_full() => false,
-            ToNet::Published(it) => self.publish(memory, ring, &it.content),
+            ToNet::Push(Push::Published(it)) => self.publish(memory, ring, &it.content),
             ToNet::Replies(replies) => {
                 defer_to_replies(memory, replies);
                 replies.published.as_ref().is_none_or(|it| self.publish(memory, ring, &it.content))
             }
-            ToNet::Monitored(it) => self.credit.covers(it.lines.len(), memory, ring),
+            ToNet::Push(Push::Monitored(it)) => self.credit.covers(it.lines.len(), memory, ring),
             // These take less memory as output than they do in the mailbox.
             _ => self.credit.covers(0, memory, ring),
         }

@@ -30,7 +30,7 @@ use crate::engine::command::{CommandId, Flags};
 use crate::engine::state::pubsub::Change;
 use crate::net::ring::Connection;
 use crate::node::host::clock::nanoseconds;
-use crate::node::shared::mail::{Pending, Source, Step, ToApply, ToRaft, Wants};
+use crate::node::shared::mail::{ClientChange, Pending, Source, Step, ToApply, ToRaft, Wants};
 use crate::numbers::Ticket;
 use crate::raft::types::Payload;
 
@@ -390,7 +390,7 @@ impl Pass {
     pub(crate) fn flush_subscription_changes(&mut self, env: &Env) {
         if !self.subscription_changes.is_empty() {
             let changes = std::mem::take(&mut self.subscription_changes);
-            env.mailboxes.apply.send(ToApply::Subscriptions(changes));
+            env.mailboxes.apply.send(ClientChange::Subscriptions(changes));
         }
     }
 

@@ -16,7 +16,7 @@ use crate::node::roles::net::NetRole;
 use crate::node::roles::net::client::waits::Hold;
 use crate::node::roles::net::client::{Client, Closing, redirects};
 use crate::node::roles::net::features::{access, pubsub, replicas, reserve, tracking};
-use crate::node::shared::mail::{AdminCommand, ToNet};
+use crate::node::shared::mail::{AdminCommand, ConnectionOrder};
 use crate::node::shared::session::{ListenerKind, Session};
 use crate::numbers::Millis;
 
@@ -35,7 +35,7 @@ impl NetRole {
         if target == usize::from(self.env.stream) {
             self.adopt(ring, socket, ListenerKind::Data);
         } else {
-            self.env.mailboxes.nets[target].send(ToNet::Accepted(socket));
+            self.env.mailboxes.nets[target].send(ConnectionOrder::Accepted(socket));
         }
     }
 

@@ -21,7 +21,7 @@ use crate::node::roles::net::pass::proposals;
 use crate::node::roles::net::upstream::protocol;
 use crate::node::shared::mail::node_message::SurveyId;
 use crate::node::shared::mail::survey::Survey;
-use crate::node::shared::mail::{ReportRequest, ToNet, ToRaft};
+use crate::node::shared::mail::{Exchange, RaftRequest, ReportRequest};
 use crate::node::shared::session::Session;
 
 impl NetRole {
@@ -167,7 +167,7 @@ impl NetRole {
         let Self { env, pass, surveys, deletes, .. } = self;
         let handle = env.handle(client.connection);
         match &wait {
-            Wait::Admin(command) => env.mailboxes.raft.send(ToRaft::Admin {
+            Wait::Admin(command) => env.mailboxes.raft.send(RaftRequest::Admin {
                 client: handle,
                 protocol: client.session.protocol,
                 command: command.clone(),
@@ -176,7 +176,7 @@ impl NetRole {
                 if kind.shows_commands() {
                     env.shared.full_reports.add(handle);
                 }
-                env.mailboxes.raft.send(ToRaft::Report(ReportRequest { client: handle }));
+                env.mailboxes.raft.send(RaftRequest::Report(ReportRequest { client: handle }));
             }
             Wait::Survey(survey, scope) => surveys.start(client.connection, survey, *scope, env),
             Wait::Redirect(redirect) => {
@@ -186,7 +186,7 @@ impl NetRole {
             Wait::Migrate(migration) => migrate_command::read_keys(client, migration, pass),
             Wait::Delmatch(_) => deletes.enqueue(client.connection),
             Wait::Hotkeys => {
-                env.mailboxes.raft.send(ToRaft::Hotkeys(handle, client.session.protocol));
+                env.mailboxes.raft.send(RaftRequest::Hotkeys(handle, client.session.protocol));
             }
             Wait::Pubsub(question) => pubsub::query(client, question, pass, env),
             Wait::ClusterPubsub(arguments) => pubsub::query_cluster(client, arguments, pass),
@@ -238,7 +238,7 @@ impl NetRole {
     pub(crate) fn on_survey(&mut self, ring: &mut Ring, id: SurveyId, survey: &Survey) {
         let response = surveys::run(ring, survey, &mut self.clients, &self.env);
         self.refresh_monitor_and_pause();
-        self.env.net(id.net).send(ToNet::Surveyed(id, Box::new(response)));
+        self.env.net(id.net).send(Exchange::Surveyed(id, Box::new(response)));
     }
 
     /// Answers the commands whose surveys are over. Returns whether there were any.
