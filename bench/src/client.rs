@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use mayfly::client::{self, Reply};
 use mayfly::tls::Dialler;
-use mayfly_loadgen::server::info_field;
+use mayfly_loadgen::protocol::server::info_field;
 
 use crate::error::{Error, Result};
 

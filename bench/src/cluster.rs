@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mayfly_loadgen::cluster::Cluster as Local;
+use mayfly_loadgen::program::cluster::Cluster as Local;
 use rustix::process::Signal;
 
 use crate::client::{Client, Info};

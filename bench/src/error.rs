@@ -18,7 +18,7 @@ pub enum Error {
     #[error(transparent)]
     Tls(#[from] mayfly::tls::TlsError),
     #[error(transparent)]
-    Local(#[from] mayfly_loadgen::cluster::ClusterError),
+    Local(#[from] mayfly_loadgen::program::cluster::ClusterError),
     #[error("{0}: {1}")]
     Load(String, Box<Error>),
     #[error("floor: {0}")]

@@ -33,18 +33,12 @@
 //! - Queues are bounded: at most connections times pipeline depth requests are in flight, and the
 //!   backlog is counted, not stored. A replay stores a limited part of it.
 
-mod base;
-mod driver;
-mod measure;
-mod program;
-mod protocol;
+pub mod base;
+pub mod driver;
+pub mod measure;
+pub mod program;
+pub mod protocol;
 pub mod report;
-mod workload;
+pub mod workload;
 
-// The public paths, which do not follow the folders. Code in this crate does not use them.
-pub use self::base::{terminal, zipf};
-pub use self::driver::{client, environment, run, subscribers, worker};
-pub use self::measure::{collect, history, outage, record, sweep, verify};
-pub use self::program::{bench, cluster, command, compare, failover, main, options as cli};
-pub use self::protocol::{reply, routing, server, tls};
-pub use self::workload::{cache, keys, load, mix as workloads, schedule, suite, template, values};
+pub use self::program::{command, main};

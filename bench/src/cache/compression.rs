@@ -4,7 +4,7 @@ use std::thread;
 use std::time::Duration;
 
 use mayfly::client::encode;
-use mayfly_loadgen::cache::pattern::{Pattern, Sequence};
+use mayfly_loadgen::workload::cache::pattern::{Pattern, Sequence};
 
 use super::contender::{Contender, Placement, Policy, Setup};
 use super::{Options, values};

@@ -4,7 +4,7 @@ use std::fmt;
 use std::ops::Range;
 
 use clap::ValueEnum;
-use mayfly_loadgen::cache::Lookups;
+use mayfly_loadgen::workload::cache::Lookups;
 
 use super::BATCH;
 use crate::client::{Client, ClientError};

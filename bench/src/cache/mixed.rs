@@ -1,6 +1,6 @@
 //! Compares how many keys a cache holds, and how often it misses, with values of mixed sizes.
 
-use mayfly_loadgen::cache::pattern::Pattern;
+use mayfly_loadgen::workload::cache::pattern::Pattern;
 
 use super::contender::{Contender, Placement, Setup};
 use super::{Options, calibrate, look_up, mebibytes, values};

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use clap::builder::RangedU64ValueParser;
 use clap::{Args, ValueEnum};
 use mayfly::client::encode;
-use mayfly_loadgen::cache::pattern::{Pattern, Sequence};
+use mayfly_loadgen::workload::cache::pattern::{Pattern, Sequence};
 
 use self::contender::{Contender, Placement, Policy, Setup};
 use crate::error::Result;

@@ -7,7 +7,7 @@ mod work;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use mayfly_loadgen::cluster::signal;
+use mayfly_loadgen::program::cluster::signal;
 use rustix::process::Signal;
 
 use crate::client::Client;

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use mayfly::net::ring::Connection;
 
-pub use crate::measure::batch::{Again, Batch, Purpose};
+use crate::measure::batch::{Again, Batch, Purpose};
 use crate::measure::history::Registers;
 use crate::measure::record::is_refusal;
 use crate::measure::verify::{self, Counter};

@@ -13,7 +13,7 @@ use mayfly::tls::Stream;
 
 use crate::measure::record::{LATENCY_US_MAX, new_histogram};
 use crate::workload::load::Greeting;
-pub use crate::workload::subscription::{SUBSCRIBERS_MAX, Subscription};
+use crate::workload::subscription::Subscription;
 use crate::workload::suite;
 use crate::workload::template::{DIGITS, micros_now, micros_since};
 

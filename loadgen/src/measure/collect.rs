@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 
 use crate::measure::finish::Finish;
-use crate::measure::record::{ErrorCounts, Latencies, Model, Sample};
+use crate::measure::record::{ErrorCounts, Latencies, Sample};
 use crate::workload::cache::Lookups;
+use crate::workload::model::Model;
 
 /// Maximum buckets in a timeline, at about 100 bytes each. A longer run continues, but its timeline
 /// is truncated.

@@ -7,7 +7,7 @@ use hdrhistogram::Histogram;
 
 use crate::measure::batch::Batch;
 use crate::workload::cache::Lookups;
-pub use crate::workload::model::Model;
+use crate::workload::model::Model;
 
 /// Latencies are clamped to this many microseconds.
 pub const LATENCY_US_MAX: u64 = 60_000_000;

@@ -9,6 +9,7 @@ use clap::{Parser, ValueEnum};
 use mayfly::net::ring::Io;
 use rustix::process::Signal;
 
+use crate::base::parse::{OptionError, parse_rate, parse_time};
 use crate::base::terminal::{print, tell};
 use crate::base::units::parse_count;
 use crate::driver::environment::Environment;
@@ -18,7 +19,7 @@ use crate::program::bench::{
     BenchError, Log, Telling, check_files, counters, measure, write_files,
 };
 use crate::program::cluster::{Cluster, ClusterError, Node, Respawn, Start, await_leader, signal};
-use crate::program::options::{Files, OptionError, io_parser, parse_rate, parse_time};
+use crate::program::options::{Files, io_parser};
 use crate::protocol::server::{self, Login};
 use crate::report::html::Head;
 use crate::report::{Outcome, Run, text};

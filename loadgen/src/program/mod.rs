@@ -2,7 +2,7 @@
 //!
 //! | Module | Responsibility |
 //! |---|---|
-//! | `options`, `more_options`, `url` | The options of a benchmark |
+//! | `options`, `url` | The options of a benchmark |
 //! | `bench` | Turns them into loads, and runs and reports each |
 //! | `failover`, `cluster` | The same for a local cluster, whose leader it kills |
 //! | `compare` | Two reports side by side |
@@ -11,24 +11,22 @@ pub mod bench;
 pub mod cluster;
 pub mod compare;
 pub mod failover;
-mod more_options;
 pub mod options;
 mod url;
 
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
-use clap::{Args, CommandFactory, FromArgMatches, Parser};
+use clap::{CommandFactory, Parser};
 
 use self::compare::CompareOptions;
 use self::failover::FailoverOptions;
-use self::more_options::MoreOptions;
 use self::options::{BenchOptions, with_advice};
 use crate::base::terminal;
 
 /// The command line without a subcommand, for man pages and shell completions.
 pub fn command() -> clap::Command {
-    MoreOptions::augment_args(BenchOptions::command())
+    BenchOptions::command()
 }
 
 /// Runs the `mayfly-loadgen` program with the arguments of this process. It may exit the process.
@@ -46,8 +44,8 @@ pub fn main() -> ExitCode {
             compare::run(&CompareOptions::parse_from(words)).map_err(|error| error.to_string())
         }
         _ => {
-            let (options, more) = parse().unwrap_or_else(|error| with_advice(error).exit());
-            run_tests(&options, &more)
+            let options = parse().unwrap_or_else(|error| with_advice(error).exit());
+            run_tests(&options)
         }
     };
     match outcome {
@@ -60,24 +58,22 @@ pub fn main() -> ExitCode {
     }
 }
 
-fn parse() -> Result<(BenchOptions, MoreOptions), clap::Error> {
-    let matches = command().try_get_matches()?;
-    let mut options = BenchOptions::from_arg_matches(&matches)?;
-    let more = MoreOptions::from_arg_matches(&matches)?;
+fn parse() -> Result<BenchOptions, clap::Error> {
+    let mut options = BenchOptions::try_parse()?;
     // clap's own errors would quote the URL with its password.
     let invalid = |message| command().error(ErrorKind::InvalidValue, message);
     if options.hosts.iter().chain(options.command.first()).any(|it| it.contains("://")) {
         return Err(invalid("give the server's URL with -u".to_owned()));
     }
-    if let Some(text) = &more.uri {
-        url::apply(text, &mut options).map_err(invalid)?;
+    if let Some(text) = options.uri.clone() {
+        url::apply(&text, &mut options).map_err(invalid)?;
     }
-    Ok((options, more))
+    Ok(options)
 }
 
-fn run_tests(options: &BenchOptions, more: &MoreOptions) -> Result<(), String> {
-    let replay = more.replay.open(options)?;
-    let outcome = bench::run_with(options, more, replay.as_ref());
+fn run_tests(options: &BenchOptions) -> Result<(), String> {
+    let replay = options.replay.open(options)?;
+    let outcome = bench::run(options, replay.as_ref());
     match replay.and_then(|it| it.summary()?.failure.clone()) {
         Some(failure) => Err(failure),
         None => outcome.map_err(|error| error.to_string()),

@@ -11,17 +11,19 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use mayfly::net::ring::Io;
 
-use crate::base::parse::BATCH_BYTES_MAX;
-pub use crate::base::parse::{OptionError, parse_rate, parse_share, parse_time};
+use crate::base::parse::{BATCH_BYTES_MAX, OptionError, parse_rate, parse_share, parse_time};
 use crate::base::units::parse_count;
 use crate::measure::history;
 use crate::measure::sweep::{Objective, Rates};
 use crate::protocol::routing::Topology;
 use crate::protocol::server::Login;
 use crate::protocol::tls::{TlsOptions, Transport};
-use crate::workload::cache::{self, CacheOptions};
+use crate::workload::cache::{self, CacheOptions, OTHER_WORKLOADS};
+use crate::workload::content::Content;
 use crate::workload::keys::Distribution;
 use crate::workload::mix::{Preset, Ratio, Share, WorkloadFile};
+use crate::workload::replay::Replay;
+use crate::workload::replay::scripts::Scripts;
 use crate::workload::schedule::Arrival;
 use crate::workload::values::{SIZES_DEFAULT, ValueSizes};
 
@@ -43,6 +45,10 @@ const KEYS_MAX: u64 = 1_000_000_000_000;
 const TTL_MS_MAX: u64 = 1_000_000_000_000;
 
 const CLIENTS_DEFAULT: usize = 50;
+
+const REPLAY_CONNECTIONS_DEFAULT: usize = 500;
+
+const REPLAY_PIPELINE_DEFAULT: usize = 128;
 
 const CLIENTS_MAX: usize = 1_000_000;
 
@@ -272,6 +278,19 @@ pub struct BenchOptions {
     /// Print this help
     #[arg(long, action = clap::ArgAction::Help)]
     pub help: Option<bool>,
+    /// Connect to this redis:// or rediss:// URL, with its user, password and database
+    #[arg(short, long, value_name = "URL", group = "secure")]
+    #[arg(conflicts_with_all = ["hosts", "port"])]
+    pub uri: Option<String>,
+    /// Repeat the tests until interrupted. Reports in files cover the last complete round
+    #[arg(short = 'l', conflicts_with_all = ["verify", "history", "trace"])]
+    pub loops: bool,
+    /// Content of values: same for all requests, random bytes for each, or compress:RATIO for
+    /// random values that compress by about that factor, from 1 to 100 [default: same]
+    #[arg(long, value_name = "CONTENT", conflicts_with_all = ["verify", "history"])]
+    pub(crate) data: Option<Content>,
+    #[command(flatten)]
+    pub replay: ReplayOptions,
     /// Run this command instead of the built-in tests; __rand_int__, __data__ and __int_MIN_MAX__
     /// are substituted
     #[arg(trailing_var_arg = true)]
@@ -338,6 +357,51 @@ impl FromStr for ShellEvent {
         let at = parse_time(at.strip_prefix("t=").ok_or_else(bad)?)?;
         let command = action.trim().strip_prefix("exec:").ok_or_else(bad)?.trim().to_owned();
         if command.is_empty() { Err(bad()) } else { Ok(Self { at, command }) }
+    }
+}
+
+#[derive(Clone, Debug, Default, clap::Args)]
+pub struct ReplayOptions {
+    /// Replay the output of 'redis-cli monitor' from FILE, or from standard input if FILE is -.
+    /// This writes to the recorded keys. Each recorded client gets a connection: -c (default 500)
+    /// are kept open, each with up to -P (default 128) requests in flight
+    #[arg(long, value_name = "FILE", conflicts_with_all = OTHER_WORKLOADS)]
+    #[arg(conflicts_with_all = ["look_aside", "rate", "sweep", "find_max_rate", "loops", "data"])]
+    #[arg(conflicts_with_all = ["data_bytes", "random", "keep_alive", "threads"])]
+    #[arg(conflicts_with_all = ["cluster", "follow"])]
+    replay: Option<PathBuf>,
+    /// Replay this many times as fast as recorded, e.g. 0.5 or 10, or max for no pauses
+    /// [default: 1]
+    #[arg(long, value_name = "FACTOR", requires = "replay", value_parser = parse_speed)]
+    speed: Option<f64>,
+}
+
+fn parse_speed(text: &str) -> Result<f64, &'static str> {
+    match text.strip_suffix('x').unwrap_or(text).parse() {
+        Ok(speed @ 1e-3..=1e6) => Ok(speed),
+        _ if text == "max" => Ok(f64::INFINITY),
+        _ => Err("expected max, or a factor from 0.001 to 1000000"),
+    }
+}
+
+impl ReplayOptions {
+    /// The replay that the options select, if any.
+    pub fn open(&self, options: &BenchOptions) -> Result<Option<Arc<Replay>>, String> {
+        let Some(path) = &self.replay else {
+            // clap waives `requires` if the required option conflicts with another.
+            return self.speed.map_or(Ok(None), |_| Err("--speed needs --replay".into()));
+        };
+        if options.dbnum != 0 {
+            return Err("--replay uses the recorded databases, so it cannot select one".into());
+        }
+        let servers = options.addresses().map_err(|it| it.to_string())?;
+        let transport = Transport::load(&options.tls, &options.hosts, &servers);
+        let login = Login { transport: transport.map_err(|it| it.to_string())?, ..options.login() };
+        let scripts = Scripts::new(servers, login);
+        let speed = self.speed.unwrap_or(1.0);
+        let connections = options.clients.unwrap_or(REPLAY_CONNECTIONS_DEFAULT);
+        let pipeline = options.pipeline.unwrap_or(REPLAY_PIPELINE_DEFAULT);
+        Ok(Some(Arc::new(Replay::open(path, scripts, speed, connections, pipeline)?)))
     }
 }
 

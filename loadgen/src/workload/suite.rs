@@ -1,6 +1,5 @@
 //! redis-benchmark's built-in tests, with the same names and keys so that results are comparable.
 
-pub use crate::workload::content::data;
 use crate::workload::template::{Placeholders, Template};
 
 /// One test: its title and its request.
@@ -144,6 +143,7 @@ pub fn encode(words: &[String]) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::workload::content::data;
 
     fn titles(list: Option<&str>) -> Vec<String> {
         let tests = select(list, b"xxx", Placeholders::Patched).unwrap();

@@ -5,8 +5,7 @@ use std::str::FromStr;
 
 use serde::Deserialize;
 
-use crate::base::parse::OptionError;
-pub use crate::base::parse::VALUE_BYTES_MAX;
+use crate::base::parse::{OptionError, VALUE_BYTES_MAX};
 use crate::base::units::parse_size;
 
 /// A range is approximated by this many evenly spaced sizes, used equally often.

@@ -6,11 +6,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use base64::Engine;
-use mayfly_loadgen::cache::Lookups;
-use mayfly_loadgen::collect::Interval;
-use mayfly_loadgen::record::{Latencies, Model, new_histogram};
+use mayfly_loadgen::measure::collect::Interval;
+use mayfly_loadgen::measure::record::{Latencies, new_histogram};
 use mayfly_loadgen::report::hlog::HistogramLog;
 use mayfly_loadgen::report::{csv, hgrm};
+use mayfly_loadgen::workload::cache::Lookups;
+use mayfly_loadgen::workload::model::Model;
 
 use crate::server::{Answer, serve};
 

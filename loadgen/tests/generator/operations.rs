@@ -7,15 +7,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mayfly::net::ring::Io;
-use mayfly_loadgen::history;
-use mayfly_loadgen::keys::Distribution;
-use mayfly_loadgen::load::{
+use mayfly_loadgen::driver::run::{self, Measured};
+use mayfly_loadgen::driver::subscribers::Subscribers;
+use mayfly_loadgen::measure::history;
+use mayfly_loadgen::workload::keys::Distribution;
+use mayfly_loadgen::workload::load::{
     Connections, Greeting, Keys, Load, Next, Operation, Pace, Redirects, Work, Workload,
 };
-use mayfly_loadgen::run::{self, Measured};
-use mayfly_loadgen::schedule::Arrival;
-use mayfly_loadgen::subscribers::{Subscribers, Subscription};
-use mayfly_loadgen::template::{Placeholders, Template};
+use mayfly_loadgen::workload::schedule::Arrival;
+use mayfly_loadgen::workload::subscription::Subscription;
+use mayfly_loadgen::workload::template::{Placeholders, Template};
 
 use crate::program::Folder;
 use crate::redis::Redis;

@@ -7,12 +7,12 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
-use mayfly_loadgen::keys::Distribution;
-use mayfly_loadgen::load::{Keys, Load, Pace, Work, Workload};
-use mayfly_loadgen::record::LATENCY_US_MAX;
-use mayfly_loadgen::schedule::Arrival;
-use mayfly_loadgen::template::{Placeholders, Template};
-use mayfly_loadgen::verify::Counter;
+use mayfly_loadgen::measure::record::LATENCY_US_MAX;
+use mayfly_loadgen::measure::verify::Counter;
+use mayfly_loadgen::workload::keys::Distribution;
+use mayfly_loadgen::workload::load::{Keys, Load, Pace, Work, Workload};
+use mayfly_loadgen::workload::schedule::Arrival;
+use mayfly_loadgen::workload::template::{Placeholders, Template};
 
 use crate::operations::{self, measure};
 use crate::server::{Answer, serve};

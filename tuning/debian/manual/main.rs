@@ -8,8 +8,8 @@ use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, Command, CommandFactory, value_parser};
 use clap_complete::Shell;
 use clap_mangen::Man;
-use mayfly_loadgen::compare::CompareOptions;
-use mayfly_loadgen::failover::FailoverOptions;
+use mayfly_loadgen::program::compare::CompareOptions;
+use mayfly_loadgen::program::failover::FailoverOptions;
 
 fn main() {
     let folder = Arg::new("FOLDER").required(true).value_parser(value_parser!(PathBuf));

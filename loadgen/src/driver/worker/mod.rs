@@ -19,8 +19,9 @@ use std::time::{Duration, Instant};
 
 use mayfly::net::ring::{BufferShape, Connection, Event, Io, OwnedRing, Ring, RingError};
 
-use crate::driver::client::{Client, Purpose, Role};
-pub use crate::measure::finish::{Finish, Redirections, Usage};
+use crate::driver::client::{Client, Role};
+use crate::measure::batch::Purpose;
+use crate::measure::finish::{Finish, Redirections, Usage};
 use crate::measure::record::{CODE_LOST, Latencies, Recorder, Sample, error_code};
 use crate::protocol::reply::{Kind, Reply, Scanner};
 use crate::workload::cache::Cache;

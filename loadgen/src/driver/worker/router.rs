@@ -14,7 +14,8 @@ use std::sync::Arc;
 use mayfly::net::ring::{Connection, Event, Ring};
 
 use super::{Heard, NEXT_SERVER_WAIT_NS, RECONNECT_WAIT_NS, Redirections, Worker};
-use crate::driver::client::{Batch, Client};
+use crate::driver::client::Client;
+use crate::measure::batch::Batch;
 use crate::measure::record::error_code;
 use crate::protocol::reply::{Kind, Reply, Scanner};
 use crate::protocol::routing::map::{Map, Redirection};

@@ -2,7 +2,7 @@
 //! reports enough replicas. WAIT itself is not counted as a request.
 
 use super::{Heard, Worker};
-use crate::driver::client::Purpose;
+use crate::measure::batch::Purpose;
 use crate::measure::record::error_code;
 use crate::measure::verify;
 use crate::protocol::reply::{Kind, Reply};

@@ -13,7 +13,8 @@ use mayfly::tls::TlsError;
 
 pub(crate) use self::files::write_file;
 pub use self::files::{Log, check_files, write_files};
-pub use crate::base::terminal::print;
+use crate::base::parse::OptionError;
+use crate::base::terminal::print;
 use crate::base::terminal::tell;
 use crate::driver::environment::Environment;
 use crate::driver::run::{self, Event, Marks, Measured, RunError};
@@ -22,8 +23,7 @@ use crate::measure::history;
 use crate::measure::outage::MarkKind;
 use crate::measure::sweep::{Objective, Rates, Search, Searched, Trial};
 use crate::measure::verify;
-use crate::program::more_options::MoreOptions;
-use crate::program::options::{BenchOptions, OptionError, ShellEvent};
+use crate::program::options::{BenchOptions, ShellEvent};
 use crate::protocol::routing::{RoutingError, Topology};
 use crate::protocol::server::{self, Login, Server, ServerError};
 use crate::protocol::tls::Transport;
@@ -81,15 +81,7 @@ enum Form {
     Csv,
 }
 
-pub fn run(options: &BenchOptions) -> Result<(), BenchError> {
-    run_with(options, &MoreOptions::default(), None)
-}
-
-pub(crate) fn run_with(
-    options: &BenchOptions,
-    more: &MoreOptions,
-    replay: Option<&Arc<Replay>>,
-) -> Result<(), BenchError> {
+pub(crate) fn run(options: &BenchOptions, replay: Option<&Arc<Replay>>) -> Result<(), BenchError> {
     if let Some(preset) = options.preset.filter(|_| options.print_workload) {
         print(preset.text.trim_end());
         return Ok(());
@@ -101,7 +93,7 @@ pub(crate) fn run_with(
         true => Placeholders::Patched,
         false => Placeholders::Literal,
     };
-    let content = more.data.or(file.as_ref().and_then(|file| file.data)).unwrap_or_default();
+    let content = options.data.or(file.as_ref().and_then(|file| file.data)).unwrap_or_default();
     let cache = open_cache(options, content)?;
     let mut tests = match (&cache, replay) {
         (_, Some(it)) => vec![(it.title.clone(), Work::Mix(Workload::of_replay(Arc::clone(it))))],
@@ -138,7 +130,7 @@ pub(crate) fn run_with(
     }
     let mut session =
         Session { options, addresses: &addresses, environment: &environment, form, log };
-    let mut outcomes = session.measure_rounds(tests, more.loops)?;
+    let mut outcomes = session.measure_rounds(tests, options.loops)?;
     let log = session.log;
     if form == Form::Full {
         print(&text::environment(&environment));

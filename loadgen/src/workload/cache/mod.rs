@@ -18,9 +18,8 @@ use self::pattern::{Pattern, Sequence};
 use self::trace::{Columns, Trace, TraceError};
 use crate::base::parse::parse_time;
 use crate::base::units::parse_count;
-use crate::workload::content::Content;
+use crate::workload::content::{self, Content};
 use crate::workload::keys;
-use crate::workload::suite;
 use crate::workload::template;
 use crate::workload::values::ValueSizes;
 
@@ -167,7 +166,7 @@ impl Cache {
             prefix: own.key_prefix.as_deref().unwrap_or(PREFIX_DEFAULT).to_owned(),
             sizes: sizes.all(),
             ttl_ms: own.ttl.map(|ttl| ttl.as_millis().to_string()),
-            filler: suite::data(FILLER_BYTES),
+            filler: content::data(FILLER_BYTES),
             content,
             seed: AtomicU64::new(seed << 32),
         })))

@@ -12,7 +12,8 @@ use mayfly::net::ring::{Connection, Event, OwnedRing, Ring};
 
 use self::session::Session;
 use self::tally::{Pending, Tally};
-use crate::driver::worker::{Control, DRAIN_NS, Finish, Message, Report, Usage, scheduled};
+use crate::driver::worker::{Control, DRAIN_NS, Message, Report, scheduled};
+use crate::measure::finish::{Finish, Usage};
 use crate::measure::record::Recorder;
 use crate::workload::load::Load;
 use crate::workload::replay::Replay;

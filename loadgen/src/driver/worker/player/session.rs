@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use mayfly::net::ring::{Connection, Ring};
 
 use super::tally::{Pending, Tally};
-use crate::measure::record::Model;
 use crate::protocol::reply::{self, Reply, Scanner};
 use crate::workload::load::Load;
+use crate::workload::model::Model;
 use crate::workload::replay::filter::Kind;
 use crate::workload::suite;
 

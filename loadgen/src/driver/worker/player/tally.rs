@@ -2,7 +2,8 @@
 
 use std::collections::HashMap;
 
-use crate::driver::worker::{Finish, text_of};
+use crate::driver::worker::text_of;
+use crate::measure::finish::Finish;
 use crate::measure::record::{self, OperationTotals, Recorder, error_code};
 use crate::workload::replay::Summary;
 use crate::workload::replay::filter::{Kind, WITHOUT_SETUP, is_about_missing_setup};

@@ -5,8 +5,8 @@ use std::str::FromStr;
 
 use super::Problem;
 use crate::base::lines::Line;
+use crate::base::parse::VALUE_BYTES_MAX;
 use crate::workload::cache::Access;
-use crate::workload::values::VALUE_BYTES_MAX;
 
 /// In order of preference. A space stands for any run of spaces and tabs.
 const SEPARATORS: [(u8, &str); 5] =

@@ -18,7 +18,7 @@ use self::layout::Layout;
 pub use self::layout::{Column, Columns};
 use super::Access;
 use crate::base::lines::{Line, LineError, Lines};
-use crate::workload::values::VALUE_BYTES_MAX;
+use crate::base::parse::VALUE_BYTES_MAX;
 
 const LINE_BYTES_MAX: usize = 64 * 1024;
 
