@@ -35,6 +35,8 @@
 
 #![deny(clippy::print_stderr, clippy::print_stdout)]
 #![warn(unreachable_pub)]
+// The hidden modules are read with `--document-private-items`.
+#![allow(rustdoc::private_intra_doc_links)]
 // A long table of cases is no harder to read than a short one.
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 

@@ -16,7 +16,7 @@
 //! sent from and received into a single aligned buffer. It carries the format version and a
 //! sequence number, and consists of whole records. A record holds all or part of one key's value. A
 //! value with many items (elements, members, fields, entries, or pieces of a long string) spans
-//! several records, so that a chunk never grows much beyond [`CHUNK_BYTES`].
+//! several records, so that a chunk never grows much beyond `CHUNK_BYTES`.
 //!
 //! Each key is written only once, and a long key or item is split across chunks.
 //!

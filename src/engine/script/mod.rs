@@ -1,6 +1,6 @@
 //! Lua 5.1 scripting. A script runs within one log entry, with the same outcome on every node.
 //!
-//! [`Scripts`] is the replicated state: script sources by SHA1, and function libraries. [`Runtime`]
+//! `Scripts` is the replicated state: script sources by SHA1, and function libraries. [`Runtime`]
 //! is node-local: Lua states with compiled functions, which can be discarded at any time.
 //!
 //! # Why the outcome is the same everywhere
