@@ -113,12 +113,15 @@ fn a_member_with_a_revoked_secret_is_cut_off_and_does_not_bootstrap() {
 fn the_cluster_port_does_not_reveal_its_ids() {
     let mut old = Cluster::start(Layout::Folded);
     old[2].kill();
+    // Otherwise the new process would hear of their cluster, and rejoin it.
+    old[..2].iter().for_each(|node| node.pause());
     old[2].options = "--init-now --requirepass a-long-password".to_owned();
     old[2].start();
     let mut client = old.client(2);
     assert_eq!(client.call("AUTH a-long-password"), Value::ok());
     client.wait_for("raft_state", "up");
     let id = client.info("raft_dbid").unwrap();
+    old[..2].iter().for_each(|node| node.resume());
     for node in &old[..2] {
         node.wait_for_log("refused this node: the two nodes belong to different clusters");
         assert!(!node.log().contains(&id));
