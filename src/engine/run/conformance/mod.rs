@@ -161,14 +161,14 @@ fn an_rdb_file_written_in_pieces_has_the_whole_value() {
         while let Some(piece) = writer.next_piece(&mut source.keyspace, 100) {
             file.extend_from_slice(&piece);
         }
-        let mut parts = rdb::file::tests::read(&file).unwrap().into_iter().filter_map(|item| {
-            let rdb::file::Item::Part(part) = item else { return None };
-            Some(rdb::load(&part.payload).unwrap())
-        });
-        let mut value = parts.next().unwrap();
-        assert!(parts.all(|part| value.append(part)), "{fixture}");
+        let mut copy = engine();
+        for item in rdb::file::tests::read(&file).unwrap() {
+            let rdb::file::Item::Part(part) = item else { continue };
+            assert!(rdb::file::tests::accepts(&mut copy, &part), "{fixture}");
+        }
+        let loaded = rdb::dump(copy.keyspace.peek(0, b"k").unwrap().value);
         let expected = rdb::dump(source.keyspace.peek(0, b"k").unwrap().value);
-        assert!(byte_counts(&rdb::dump(&value)) == byte_counts(&expected), "{fixture}");
+        assert!(byte_counts(&loaded) == byte_counts(&expected), "{fixture}");
     }
 }
 
