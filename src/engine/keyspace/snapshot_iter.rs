@@ -412,38 +412,6 @@ impl SnapshotIter {
         }
     }
 
-    /// Preserves all entries that the iteration still needs, so that the hash order may change.
-    pub(crate) fn keep_unvisited(&mut self, databases: &mut Databases, hasher: &Hasher) {
-        let hash_of = |key: &[u8]| hasher.hash(key);
-        while self.take_flushed(hash_of) {}
-        for (database, kept) in mem::take(&mut self.kept) {
-            for entry in kept.table().iter().filter(|it| it.version() <= self.mark) {
-                let hash = hash_of(entry.key);
-                if (usize::from(database), hash) >= self.next
-                    && !self.skipped.contains(&(database, hash))
-                    && self.covers(database, entry.key)
-                {
-                    let (method, entry) = (Method::Moved, entry.to_entry());
-                    self.preserved.push_back(Preserved { database, bytes: 0, method, entry });
-                }
-            }
-        }
-        for (home, database) in databases.iter_mut().zip(0..=u8::MAX) {
-            let table = &mut home.table;
-            let segments: Vec<_> = table.segments().map(|it| it.positions()).collect();
-            for position in segments.into_iter().flatten() {
-                let hash = hash_of(table.key(position));
-                if self.needs(database, hash, table.stamp(position)) {
-                    self.keep_copy(database, hash, table, position);
-                }
-            }
-        }
-        if self.unfinished != Unfinished::None && !self.retained.is_aborted() {
-            self.find_unfinished(hash_of);
-        }
-        self.next = (databases.len(), 0);
-    }
-
     pub(crate) fn piece_bytes_min(&self) -> usize {
         self.hashed_bytes / HASHED_PER_BYTE_MAX
     }

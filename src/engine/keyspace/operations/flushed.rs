@@ -260,15 +260,13 @@ mod tests {
             (engine, tables)
         };
         let expected = walked(&mut filled().0);
-        for (freed_at, reseeds) in [(0, false), (20, false), (usize::MAX, false), (99, true)] {
+        for freed_at in [0, 20, usize::MAX] {
             let ((mut engine, tables), mut found) = (filled(), Vec::new());
             for step in 0.. {
-                match step {
-                    5 => ["SET 7 new", "FLUSHALL", "SWAPDB 0 2", "SET 8 new"]
-                        .into_iter()
-                        .for_each(|line| drop(flat(&mut engine, line))),
-                    9 if reseeds => engine.keyspace.reseed(99),
-                    _ => {}
+                if step == 5 {
+                    for line in ["SET 7 new", "FLUSHALL", "SWAPDB 0 2", "SET 8 new"] {
+                        flat(&mut engine, line);
+                    }
                 }
                 if step >= freed_at {
                     tables.lock().unwrap().clear();
