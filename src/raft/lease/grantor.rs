@@ -181,7 +181,7 @@ impl Raft {
                 grantor.shared_until_ms = grantor.wanted_until_ms;
             }
         }
-        let is_leader_only = self.leases.has_scopes && clock_ms >= grantor.shared_until_ms;
+        let is_leader_only = clock_ms >= grantor.shared_until_ms;
         let will_lead = self.transfer.is_none() && configuration.voters.contains(&self.id);
         let wanted = match will_lead && clock_ms < grantor.wanted_until_ms {
             true => Announcement { duration_ms: self.configured_lease_ms(), is_leader_only },

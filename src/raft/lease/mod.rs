@@ -34,8 +34,6 @@ use super::{NUMBER_MAX, Raft};
 pub(super) struct Leases {
     /// The announcement channel for the lease duration. `None` if leases are not allowed.
     channel: Option<Stream>,
-    /// Whether all members understand an announcement of leases for the leader only.
-    has_scopes: bool,
     holder: Holder,
 }
 
@@ -44,13 +42,6 @@ impl Raft {
     /// caller must use the announcement channel for nothing else.
     pub fn allow_leases(&mut self, channel: Stream) {
         self.leases.channel = Some(channel);
-    }
-
-    /// Lets followers commit early while only the leader asks for a lease. Precondition: no present
-    /// or future member is of a release without this function.
-    #[doc(hidden)]
-    pub fn allow_leader_leases(&mut self, is_allowed: bool) {
-        self.leases.has_scopes = is_allowed;
     }
 
     /// Whether this member has lease work that cannot wait for the next tick.

@@ -419,7 +419,6 @@ fn malformed_lease_messages_are_ignored() {
 fn sole_holder() -> Raft {
     let mut raft = settled_leader(configuration(&[1, 2, 3], &[], &[]), &[2, 3]);
     raft.allow_leases(CHANNEL);
-    raft.allow_leader_leases(true);
     raft.count_readers(true);
     raft.set_rear_guard(true);
     raft.commit_early(true);

@@ -152,7 +152,6 @@ impl Cluster {
         raft.count_readers(early_commit || leases);
         if leases {
             raft.allow_leases(0);
-            raft.allow_leader_leases(early_commit);
         }
         Local::new(raft)
     }

@@ -213,7 +213,6 @@ impl Consensus for Core {
 
     fn allow_leases(&mut self) {
         self.raft.allow_leases(LEASE_CHANNEL);
-        self.raft.allow_leader_leases(true);
     }
 
     fn want_lease(&mut self, is_wanted: bool) {

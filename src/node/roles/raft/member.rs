@@ -44,7 +44,6 @@ pub(crate) struct MemberState {
 impl MemberState {
     pub(crate) fn new(mut raft: Raft, links: Links) -> Self {
         raft.allow_leases(LEASES);
-        raft.allow_leader_leases(true);
         raft.set_rear_guard(true);
         raft.commit_early(true);
         raft.withhold_commits(true);

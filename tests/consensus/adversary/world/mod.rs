@@ -166,7 +166,6 @@ impl World {
         raft.commit_early(is_guarded);
         if self.style.lease > 0 {
             raft.allow_leases(leases::CHANNEL);
-            raft.allow_leader_leases(true);
             raft.want_lease(true);
         }
         let mut seen = Seen::default();
