@@ -12,11 +12,14 @@
 //! While the budget is scarce, connections that have gone quiet return their growth. Otherwise one
 //! idle connection pool would keep every later client slow. That can cost them a retransmission.
 //!
+//! Before Linux 5.15, setting a size ends the kernel's tuning for good, and caps the buffer at about
+//! [`SETTABLE_BYTES`]. There, the kernel sizes each buffer until the budget is scarce.
+//!
 //! Errors are ignored: the client has disconnected, or the kernel keeps its own sizes.
 
 use std::os::fd::AsFd;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 
 use socket2::Socket;
 
@@ -45,10 +48,17 @@ fn initial_bytes(pools: Pools) -> usize {
     (pools.limit() as usize / INITIAL_SHARE / CLIENTS_PLANNED).clamp(BYTES_MIN, USUAL_BYTES)
 }
 
+/// Whether the kernel can resume tuning a buffer whose size was set. The first call must be for a
+/// buffer that is not locked.
+fn can_unlock(socket: &Socket) -> bool {
+    static CAN_UNLOCK: OnceLock<bool> = OnceLock::new();
+    *CAN_UNLOCK.get_or_init(|| lock_receive_buffer(socket.as_fd(), false))
+}
+
 /// A locked size would also fix the window scale of each connection, so a kernel that cannot unlock
 /// it, before Linux 5.15, keeps its default.
 pub(crate) fn prepare_listener(listener: &Socket, pools: Pools) {
-    if initial_bytes(pools) < USUAL_BYTES && lock_receive_buffer(listener.as_fd(), false) {
+    if can_unlock(listener) && initial_bytes(pools) < USUAL_BYTES {
         _ = listener.set_recv_buffer_size(initial_bytes(pools) / 2);
         lock_receive_buffer(listener.as_fd(), false);
     }
@@ -72,6 +82,8 @@ pub(crate) struct ReceiveBuffer {
     /// The size that the listener gave it, and that with which it was opened.
     initial_bytes: usize,
     opened_bytes: usize,
+    /// The kernel chooses the size, which is charged as it grows.
+    is_tuned: bool,
     /// The growth of all connections.
     total: Option<Arc<AtomicUsize>>,
 }
@@ -85,6 +97,7 @@ impl Default for ReceiveBuffer {
             bytes: 0,
             initial_bytes: 0,
             opened_bytes: 0,
+            is_tuned: false,
             total: None,
         }
     }
@@ -107,10 +120,13 @@ impl ReceiveBuffer {
         let bytes = socket.recv_buffer_size().unwrap_or(USUAL_BYTES);
         let is_early = total.load(Relaxed) < budget / 2;
         let opened_bytes = if is_early { bytes.max(USUAL_BYTES) } else { bytes };
-        let total = Some(Arc::clone(total));
+        let is_tuned = is_early && !can_unlock(socket);
+        let (initial_bytes, total) = (bytes, Some(Arc::clone(total)));
         let mut buffer =
-            Self { due_at: 0, checked_ms: 0, bytes, initial_bytes: bytes, opened_bytes, total };
-        buffer.resize(socket, opened_bytes);
+            Self { due_at: 0, checked_ms: 0, bytes, initial_bytes, opened_bytes, is_tuned, total };
+        if !is_tuned {
+            buffer.resize(socket, opened_bytes);
+        }
         buffer
     }
 
@@ -133,11 +149,19 @@ impl ReceiveBuffer {
         let left = budget.saturating_sub(self.total.as_ref().map_or(0, |it| it.load(Relaxed)));
         // Large windows stop growing long before small ones do.
         let is_affordable = |bytes: usize| bytes <= left / GROWTH_FACTOR;
-        if self.bytes > SETTABLE_BYTES {
+        if self.is_tuned {
             let real = socket.recv_buffer_size().unwrap_or(0);
             self.charge(self.bytes.max(real));
-            lock_receive_buffer(socket.as_fd(), real >= self.bytes && !is_affordable(real));
-        } else if is_quick && is_affordable(self.bytes * GROWTH_FACTOR) {
+            let is_capped = real >= self.bytes && !is_affordable(real);
+            if can_unlock(socket) {
+                lock_receive_buffer(socket.as_fd(), is_capped);
+            } else if is_capped && self.total.as_ref().is_some_and(|it| is_scarce(it, pools)) {
+                self.resize(socket, real.min(SETTABLE_BYTES));
+            }
+        } else if is_quick
+            && self.bytes <= SETTABLE_BYTES
+            && is_affordable(self.bytes * GROWTH_FACTOR)
+        {
             self.resize(socket, self.bytes * GROWTH_FACTOR);
         }
         (self.due_at, self.checked_ms) = (received_bytes + self.bytes as u64 / 2, now_ms);
@@ -156,16 +180,16 @@ impl ReceiveBuffer {
 
     /// Leaves the size to the kernel, for a link that carries the requests of many clients.
     pub(crate) fn exempt(&mut self, socket: &Socket) {
-        self.resize(socket, self.bytes.max(SETTABLE_BYTES * GROWTH_FACTOR));
+        if can_unlock(socket) || !self.is_tuned {
+            self.resize(socket, self.bytes.max(SETTABLE_BYTES * GROWTH_FACTOR));
+        }
         *self = Self::default();
     }
 
     fn resize(&mut self, socket: &Socket, bytes: usize) {
         _ = socket.set_recv_buffer_size(bytes / 2);
         set_window_clamp(socket.as_fd(), bytes);
-        if bytes > SETTABLE_BYTES {
-            lock_receive_buffer(socket.as_fd(), false);
-        }
+        self.is_tuned = bytes > SETTABLE_BYTES && lock_receive_buffer(socket.as_fd(), false);
         self.charge(bytes);
     }
 

@@ -1,14 +1,16 @@
 //! The input that waits in sockets has one budget for all connections.
 
 use std::fs;
+use std::process::Command;
 
 use socket2::SockRef;
 
 use crate::client::{Client, Value, encode};
-use crate::cluster::{Layout, Node};
+use crate::cluster::{Cluster, Layout, Node};
 use crate::memory::client_memory::start;
 use crate::permit;
 use crate::process::raise_open_files;
+use crate::skip;
 use crate::wait::{self, LONG};
 
 /// What the kernel holds for the node after each client has sent all that it can of `request`. The
@@ -72,6 +74,46 @@ fn an_idle_pool_returns_its_windows() {
     for client in &mut pool {
         assert_eq!(client.call_argv(&[b"SET", b"k", &value]), Value::ok());
     }
+}
+
+/// Prints how many sockets of a process have a receive buffer that the kernel no longer tunes.
+const COUNT_LOCKED: &str = "
+import ctypes, os, socket, sys
+PIDFD_GETFD, SO_BUF_LOCK, SOCK_RCVBUF_LOCK = 438, 72, 2
+process, count = os.pidfd_open(int(sys.argv[1])), 0
+for name in os.listdir(f'/proc/{sys.argv[1]}/fd'):
+    if os.readlink(f'/proc/{sys.argv[1]}/fd/{name}').startswith('socket:'):
+        with socket.socket(fileno=ctypes.CDLL(None).syscall(PIDFD_GETFD, process, int(name), 0)) as it:
+            count += bool(it.getsockopt(socket.SOL_SOCKET, SO_BUF_LOCK) & SOCK_RCVBUF_LOCK)
+print(count)";
+
+fn locked_buffers(node: &Node) -> Option<usize> {
+    let output =
+        Command::new("python3").args(["-c", COUNT_LOCKED, &node.pid().to_string()]).output();
+    String::from_utf8(output.ok()?.stdout).ok()?.trim().parse().ok()
+}
+
+#[test]
+fn an_old_kernel_sizes_buffers_until_the_budget_is_scarce() {
+    if skip::without_program("python3") {
+        return;
+    }
+    let cluster = Cluster::start_confined("--linux-5-4", 1, |_| "--memory-limit 1gb".to_owned());
+    let (node, value) = (&cluster[0], vec![b'v'; 1_000_000]);
+    let upload = || {
+        let mut client = node.client();
+        (0..2).for_each(|_| assert_eq!(client.call_argv(&[b"SET", b"k", &value]), Value::ok()));
+        client
+    };
+    let mut clients = vec![upload()];
+    let Some(locked) = locked_buffers(node) else {
+        return skip::report("this machine does not show the options of another process's sockets");
+    };
+    assert_eq!(locked, 0);
+    wait::until_true("a limited buffer", LONG, || {
+        clients.extend((0..20).map(|_| upload()));
+        locked_buffers(node) > Some(0)
+    });
 }
 
 // The kernel's table of sockets can skip lines while other tests open connections.
