@@ -53,9 +53,15 @@ fn check_unchanged(cluster: &Cluster) {
 #[test]
 fn a_cluster_below_the_lowest_level_is_refused() {
     let Some(program) = releases::last() else { return };
-    let cluster = start_at_level_1(&program, "").cluster;
+    let cluster = start_at_level_1(&program, "--raft.snapshot-interval 1").cluster;
+    assert_eq!(cluster.client(0).call("SET k v"), Value::ok());
     check_refused(&format!("--join 127.0.0.1:{}", cluster[cluster.followers()[0]].port), 1);
     check_unchanged(&cluster);
+    cluster.iter().for_each(|node| node.wait_for("raft_kept_snapshot_keys", "1"));
+    let folder = Scratch::folder("old-snapshot");
+    let line = format!("backup {folder} --snapshot -p {}", cluster[0].port);
+    let (is_saved, text) = run_tool(&binary(), &line);
+    assert!(!is_saved && text.contains("taken at level 1; save it with mayfly 0.8"), "{text}");
 }
 
 #[test]
@@ -212,7 +218,18 @@ fn a_cluster_with_an_older_shard_is_refused() {
     shards.iter().for_each(Node::wait_ready);
     let address = format!("127.0.0.1:{}", shards[0].port);
     check_refused(&format!("--join {address}"), level);
-    check_refused(&format!("--init --shard c --shard-seeds {address}"), level);
+    for start in ["--init", "--init-now"] {
+        let (port, options) = (free_ports(1), format!("{start} --shard c --shard-seeds {address}"));
+        let (passes, text) =
+            run_tool(&binary(), &format!("node --port {port} {options} --dry-run"));
+        assert!(!passes && text.contains("5a253945"), "{text}");
+        let node = Node::launch(port, &options);
+        node.wait_for_log("5a253945");
+        assert_eq!(shards[0].number::<usize>("shard_count"), 2);
+    }
+    let (passes, text) =
+        run_tool(&binary(), &format!("shard rebalance --yes -p {}", shards[1].port));
+    assert!(!passes && text.contains("this tool needs level 8"), "{text}");
     assert_eq!(shards[0].number::<usize>("raft_num_nodes"), 1);
 }
 

@@ -7,9 +7,14 @@ use super::seeds::{self, Backoff};
 use super::survey::{Asker, Findings, HAS_LOST_NAMESAKES, Survey};
 use super::{Local, clocks, content, placement};
 use crate::config::ShardOptions;
+use crate::node::cluster::bootstrap::conflicts::old_cluster::{self, OldCluster};
 use crate::node::cluster::bootstrap::join::STARTUP_GRACE;
+use crate::node::host::tasks::unblock;
+use crate::node::shared::contact::Credentials;
 use crate::node::shared::shards::bus::{Leadership, is_marked_as_shard};
 use crate::shard::{Enrollment, Incarnation, Request, Shard};
+
+const OLD_SHARD: &str = "an upgrade of the other shards";
 
 #[derive(Default)]
 pub(super) struct Enroller {
@@ -40,7 +45,7 @@ impl Enroller {
         };
         if let Some(obstacle) = obstacle {
             let text = format!("waiting for {obstacle}");
-            let is_lasting = [seeds::NAME_IN_USE, HAS_LOST_NAMESAKES, "NOAUTH"]
+            let is_lasting = [seeds::NAME_IN_USE, HAS_LOST_NAMESAKES, OLD_SHARD, "NOAUTH"]
                 .iter()
                 .any(|it| obstacle.contains(it));
             local.report("", if is_lasting { log::Level::Warn } else { level }, &text);
@@ -66,6 +71,9 @@ impl Enroller {
             Ok(found) => found,
             Err(obstacle) => return Ok(Some(obstacle)),
         };
+        if let Some(old) = find_old_shard(local, &found).await {
+            return Ok(Some(format!("{OLD_SHARD}: {old}")));
+        }
         let records = found.shards.iter().filter_map(|(_, shard)| shard.view().shard(&name));
         let predecessor = records.max_by_key(|record| record.rank());
         if let Some(record) = predecessor
@@ -176,4 +184,11 @@ impl Enroller {
         }
         failure.map_or(Ok(view.has_joined || view.others().next().is_some()), Err)
     }
+}
+
+/// Checks the levels of the shards that have answered, and of those that they know.
+async fn find_old_shard(local: &Local, found: &Findings) -> Option<OldCluster> {
+    let seeds = Vec::from_iter(found.shards.iter().map(|(address, _)| address.clone()));
+    let credentials = Credentials::of(&local.settings.tunables());
+    unblock("levels", move || old_cluster::find_at_seeds(&seeds, &credentials)).await.ok()?
 }

@@ -11,7 +11,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::conflicts::{Candidate, old_cluster};
+use super::conflicts::Candidate;
 use super::denial;
 use super::discovery::{offer, understand};
 use super::first_time;
@@ -277,7 +277,7 @@ impl Poller {
         let answers = [&listed.answers[..], &peers].concat();
         let is_member = |(_, it): &&(String, Answer)| matches!(it, Answer::Member { .. });
         let mut members: Vec<_> = answers.iter().filter(is_member).map(|it| it.0.clone()).collect();
-        members.sort_by(Ord::cmp);
+        members.sort();
         members.dedup();
         let sees_cluster = !members.is_empty() || matches!(listened, Listened::CalledInVain(_));
         let is_idle = self.search.goal == Goal::Alone(Alone::Waits) && !self.is_init_requested;
@@ -325,10 +325,6 @@ impl Poller {
         founders: Vec<FreshNode>,
         answers: &[(String, Answer)],
     ) -> BootstrapNews {
-        let seeds = Vec::from_iter(self.search.shared.shards.bus.seeds());
-        if let Some(old) = old_cluster::find_at_seeds(&seeds, &self.search.credentials) {
-            return BootstrapNews::Joined(Err(JoinError::Conflict(old.to_string())));
-        }
         let running = answers.iter().filter(|it| it.1 != Answer::Silent).map(|it| it.0.as_str());
         let clock_correction_ms =
             first_time::correction_ms(running, &self.search.credentials, TIMEOUT);

@@ -1,5 +1,6 @@
 //! State that plain clients expect to exist once: scripts, users, settings, clients and tracking.
 
+use mayfly::level::Level;
 use support::client::{Client, Value};
 use support::cluster::Node;
 use support::wait::{self, LONG};
@@ -57,6 +58,22 @@ fn permissions_are_those_of_the_client_and_only_nodes_can_forward() {
     assert!(denial.contains("ermission"), "{denial}");
     check(admin, &format!("{link}; CLIENT CAPA shard; ACL SETUSER app -get"), "-ERR OK OK");
     check(user, "GET a; GET b", "-NOPERM 2");
+}
+
+#[test]
+fn a_link_from_below_the_lowest_level_is_refused() {
+    let shards = start(1, 1, "");
+    let it = &mut client(&shards, 0);
+    let [name, id] = ["shard_name", "raft_dbid"].map(|field| it.info(field).unwrap());
+    let link = format!("RAFT.FORWARD LINK {name} {} 1", id.trim_start_matches('0'));
+    let lowest = Level::LOWEST.number();
+    for old in [link.clone(), format!("{link} {}", lowest - 1)] {
+        assert!(it.call(&old).text().contains("such an old version"), "{old}");
+    }
+    assert_eq!(
+        it.call(&format!("{link} {lowest}")),
+        Value::Integer(Level::HIGHEST.number().into())
+    );
 }
 
 #[test]
