@@ -232,8 +232,7 @@ groups:
             maxmemory, or do a rolling restart with more memory.
 
       - alert: MayflyOutOfMemory
-        # Older releases have only the second metric.
-        expr: (mayfly_memory_refusing_writes or mayfly_memory_short) == 1
+        expr: mayfly_memory_refusing_writes == 1
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -309,11 +308,7 @@ groups:
             unreachable, or has "raft.upgrade hold".
 
       - alert: MayflyCertificateExpires
-        # The second half is for nodes of older releases.
-        expr: >-
-          mayfly_health_condition{condition="certificate_expires"} == 1 or
-          (mayfly_certificate_expiry_timestamp_seconds - time() < 7 * 86400
-          unless on (namespace, job, instance) mayfly_health_condition)
+        expr: mayfly_health_condition{condition="certificate_expires"} == 1
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -12,7 +12,7 @@ use crate::engine::keyspace::DatabaseStats;
 pub(crate) const COLUMNS: [&str; 4] =
     ["requests_per_second", "write_p99_micros", "read_p99_micros", "memory_bytes"];
 
-/// The counts since the previous point, which follow the [`COLUMNS`]. Earlier releases omit them.
+/// The counts since the previous point, which follow the [`COLUMNS`].
 pub(crate) const CACHE_COLUMNS: [&str; 3] = ["hits", "misses", "evictions"];
 
 /// Maximum events shown, across all members.

@@ -228,8 +228,8 @@ fn recovery_and_backup_use_the_survivor_with_the_most_recent_log() {
         assert_eq!(warning.command, Some(recover));
         assert!(warning.advice.contains("[::1]:1 is running"), "{}", warning.advice);
         let set = format!("{cli} CONFIG SET quorum-reads");
-        let old = cli.replace("mayfly call", "redis-cli");
-        let backup = format!("{set} no && {old} --rdb dump.rdb; {set} yes");
+        let download = cli.replace("mayfly call", "mayfly backup .");
+        let backup = format!("{set} no && {download}; {set} yes");
         assert_eq!(overview.backup_command(), Some(backup));
     }
     let stale_reads = Ok(survivor(3, "10:3", "health_quorum_reads:no"));

@@ -77,8 +77,7 @@ impl Prometheus {
     fn check_metric_names_in_rules(&self) {
         let words = RULES.split(|it: char| !it.is_ascii_alphanumeric() && it != '_');
         let names = words.filter(|word| word.starts_with("mayfly_") || word.starts_with("redis_"));
-        // Only nodes with TLS have a certificate. `status.rs` tests that metric.
-        for name in names.filter(|name| *name != "mayfly_certificate_expiry_timestamp_seconds") {
+        for name in names {
             self.await_series(name);
         }
     }

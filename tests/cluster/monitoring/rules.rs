@@ -13,7 +13,7 @@ pub const RULES: &str = include_str!("../../../tuning/monitoring/rules.yml");
 
 /// The alert, the series that triggers it, and that series' healthy and faulty values. `a+b` starts
 /// at a and grows by b each minute, and `_` is no sample.
-const FAULTS: [(&str, &str, &str, &str); 23] = [
+const FAULTS: [(&str, &str, &str, &str); 22] = [
     ("BackupStale", "mayfly_backup_age_seconds", "1000", "2000"),
     ("ClusterRecreated", "mayfly_cluster_created_timestamp_seconds", "5", "9"),
     ("NodeDown", "up", "1", "0"),
@@ -36,7 +36,6 @@ const FAULTS: [(&str, &str, &str, &str); 23] = [
     ("DataDiffers", "mayfly_data_differs", "0", "1"),
     ("ClockOff", "mayfly_clock_offset_seconds", "0.1", "-2"),
     ("UpgradeUnfinished", "mayfly_level", "2", "1"),
-    ("CertificateExpires", "mayfly_certificate_expiry_timestamp_seconds", "9000000", "90000"),
 ];
 
 /// The alert for each condition of the health model.
@@ -241,13 +240,4 @@ fn a_healthy_shard_does_not_hide_the_faults_of_another() {
     let mut checks = alerts.map(|labels| firing(labels, "32m", 1)).to_vec();
     checks.extend([firing("", "8m", 0), firing("", "32m", 4)]);
     run("shards", &[test(&input, &checks)]);
-}
-
-#[test]
-fn a_short_lived_certificate_that_is_not_due_raises_no_alert() {
-    let input = [
-        series("mayfly_certificate_expiry_timestamp_seconds", "90000", "90000"),
-        series("mayfly_health_condition,condition='certificate_expires'", "0", "0"),
-    ];
-    run("short-lived", &[test(&input, &[firing("", "84m", 0)])]);
 }

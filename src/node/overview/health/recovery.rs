@@ -8,25 +8,19 @@ use crate::base::address::host_and_port;
 use crate::node::overview::{Member, Overview};
 
 impl Overview {
-    /// `None` if the node's release cannot write a backup.
+    /// `None` if there is no member to take it from.
     pub(crate) fn backup_command(&self) -> Option<String> {
-        self.view.get("health_address")?;
         let survivor = self.best_survivor();
         let viewer = self.view.number("raft_node_id");
         let node = survivor.or_else(|| self.members.iter().find(|it| Some(it.id) == viewer))?;
-        let (address, shard) = (self.address_of(node), self.view.get("shard_name"));
+        let address = self.address_of(node);
         let backup = |subcommand| command_line(subcommand, address, &self.cli_options);
         if survivor.is_some() && node.text("health_load").is_some() {
             return Some(backup("mayfly backup . --last-copy"));
         }
-        let download = match self.view.get("health_backups") {
-            Some(_) if shard.is_none() || self.backs_up_all_shards() => backup("mayfly backup ."),
-            Some(_) => backup("mayfly backup . --own-shard"),
-            // Nodes before 0.5 cannot write a manifest.
-            None => {
-                let file = shard.map_or("dump.rdb".to_owned(), |name| format!("dump-{name}.rdb"));
-                format!("{} --rdb {}", redis_cli(address, &self.cli_options), quoted(&file))
-            }
+        let download = match self.view.get("shard_name").is_some() && survivor.is_some() {
+            true => backup("mayfly backup . --own-shard"),
+            false => backup("mayfly backup ."),
         };
         if survivor.is_none() || node.text("health_quorum_reads") == Some("no") {
             return Some(download);
@@ -38,7 +32,7 @@ impl Overview {
 
     /// Whether [`Self::backup_command`] covers the other shards too. A survivor's data is urgent.
     pub(crate) fn backs_up_all_shards(&self) -> bool {
-        self.view.get("health_backups").is_some() && self.best_survivor().is_none()
+        self.best_survivor().is_none()
     }
 
     /// After a lost majority, the member with the most recent log. The choice does not depend on
