@@ -83,7 +83,7 @@ impl MovingLibraries {
         let prefix = |name| match name {
             // The only library that notifications are known to help and never to harm.
             "auto" if MovingEndpoint::parse(endpoint) == Some(MovingEndpoint::Auto) => "redis-py",
-            // Configurations for version 0.4 set an endpoint in order to move other libraries.
+            // Whoever sets an endpoint does so in order to move other libraries.
             "auto" | "all" => "",
             name => name,
         };

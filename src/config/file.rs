@@ -208,7 +208,7 @@ fn matching(path: &Path) -> Vec<PathBuf> {
     };
     let mut files: Vec<PathBuf> =
         names.filter(fits).map(|name| path.with_file_name(name)).collect();
-    files.sort_by(Ord::cmp);
+    files.sort();
     files
 }
 

@@ -97,7 +97,7 @@ pub(crate) fn serve(prepared: Prepared, signals: &Signals) -> Result<Stop, NodeE
         None => Ok(stop),
         Some(Ending::NotAdmitted(reason)) => Err(NodeError::NotAdmitted(reason)),
         Some(Ending::NotLoaded(reason)) => Err(NodeError::NotLoaded(reason)),
-        Some(Ending::Anew) => Err(NodeError::Anew(
+        Some(Ending::Restart) => Err(NodeError::Restart(
             shared.lifecycle.rejoins_through.get().map_or_else(restart, |it| restart_and_join(it)),
         )),
     }

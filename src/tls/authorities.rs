@@ -111,7 +111,7 @@ fn listed(folder: &Path) -> Result<Vec<(PathBuf, bool)>, TlsError> {
         fs::read_dir(folder).map_err(|source| TlsError::Io { path: folder.to_owned(), source })?;
     let mut paths: Vec<_> =
         entries.flatten().map(|it| it.path()).filter(|it| it.is_file()).collect();
-    paths.sort_by(Ord::cmp);
+    paths.sort();
     let has_hashes = paths.iter().any(|path| is_hashed(path, ""));
     let is_trusted = |path: &Path| match has_hashes {
         true => is_hashed(path, ""),

@@ -161,7 +161,7 @@ fn export(folder: &Path) -> io::Result<Vec<String>> {
     let mut names = names(folder)?;
     // macOS adds a hidden companion to each file that it copies.
     names.retain(|name| name.ends_with(".rdb") && !name.starts_with('.'));
-    names.sort_by(Ord::cmp);
+    names.sort();
     if lists_its_files(folder) {
         return listed_by_redis(folder, &names);
     }

@@ -89,11 +89,11 @@ fn expect<'a>(
 fn seeds(picture: &Picture) -> String {
     let nodes = picture.members().flat_map(|record| {
         let mut addresses: Vec<_> = record.details.nodes.iter().map(|it| &*it.address).collect();
-        addresses.sort_by(Ord::cmp);
+        addresses.sort();
         addresses.into_iter().enumerate()
     });
     let mut nodes: Vec<(usize, &str)> = nodes.collect();
-    nodes.sort_by(Ord::cmp);
+    nodes.sort();
     nodes.iter().take(3).map(|(_, address)| *address).collect::<Vec<_>>().join(",")
 }
 

@@ -105,7 +105,7 @@ pub(crate) fn run(
     }
     candidate.check_name(name, &address)?;
     let mut nodes: Vec<_> = member_addresses(&candidate.info).collect();
-    nodes.sort_by(Ord::cmp);
+    nodes.sort();
     nodes.insert(0, address.clone());
     console.say(format!(
         "Plan: make the cluster at {address} ({}, {}) the shard '{name}', with all slots.",

@@ -120,7 +120,7 @@ fn describe_removal(console: &Console<'_>, links: &Links<'_>, picture: &Picture,
         ));
         let mut addresses: Vec<_> =
             state.view().own().details.nodes.iter().map(|it| &it.address).collect();
-        addresses.sort_by(Ord::cmp);
+        addresses.sort();
         for address in addresses {
             console.say(format!("  {} SHUTDOWN NOW", links.redis_cli(address)));
         }

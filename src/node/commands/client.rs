@@ -238,7 +238,7 @@ pub(crate) fn finish_survey(
 fn in_id_order(lines: &[u8]) -> String {
     let text = String::from_utf8_lossy(lines);
     let mut lines: Vec<&str> = text.split_inclusive('\n').collect();
-    lines.sort_by(Ord::cmp);
+    lines.sort();
     lines.concat()
 }
 

@@ -136,7 +136,7 @@ fn named(folder: &Path, pattern: &str) -> Vec<PathBuf> {
         .filter(|entry| glob_match(pattern.as_bytes(), entry.file_name().as_encoded_bytes()))
         .map(|entry| entry.path())
         .collect();
-    paths.sort_by(Ord::cmp);
+    paths.sort();
     paths
 }
 

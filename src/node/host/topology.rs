@@ -49,7 +49,7 @@ impl Topology {
     /// The allowed CPUs, in ascending order.
     pub(crate) fn cpus(&self) -> Vec<usize> {
         let mut cpus: Vec<usize> = self.cores.iter().flat_map(|it| &it.cpus).copied().collect();
-        cpus.sort_by(Ord::cmp);
+        cpus.sort();
         cpus
     }
 
@@ -84,7 +84,7 @@ impl Topology {
                 }
             }
         }
-        ranked.sort_by(Ord::cmp);
+        ranked.sort();
         ranked.into_iter().map(|(_, cpu)| cpu).collect()
     }
 

@@ -19,7 +19,7 @@ pub(crate) struct Lifecycle {
     join_refusal: Mutex<String>,
     /// The client addresses at which this process last asked for admission.
     join_addresses: Mutex<Vec<String>>,
-    /// Set before [`Ending::Anew`] if the next process must join through these client addresses.
+    /// Set before [`Ending::Restart`] if the next process must join through these client addresses.
     pub(crate) rejoins_through: OnceLock<Vec<String>>,
     /// Set when the node stops itself.
     ending: Mutex<Option<Ending>>,
@@ -41,7 +41,7 @@ pub(crate) struct ExitRequest {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Ending {
     /// Restart with the same binary and options, and no state.
-    Anew,
+    Restart,
     /// Exit, because no cluster has admitted the node, for this reason.
     NotAdmitted(String),
     /// Exit, because the file of `--load` cannot be read, for this reason.
@@ -98,7 +98,7 @@ impl Lifecycle {
     /// Takes what [`Self::end`] has set. A stop request from outside cancels a restart.
     pub(crate) fn take_ending(&self, is_stop_requested: bool) -> Option<Ending> {
         let ending = self.ending.lock().unwrap_or_else(PoisonError::into_inner).take();
-        ending.filter(|ending| !is_stop_requested || *ending != Ending::Anew)
+        ending.filter(|ending| !is_stop_requested || *ending != Ending::Restart)
     }
 }
 
@@ -107,8 +107,8 @@ fn a_stop_request_overrides_a_restart() {
     let lifecycle = Lifecycle::default();
     let refused = Ending::NotAdmitted("too old".to_owned());
     for (ending, is_stop_requested, expected) in [
-        (Ending::Anew, false, Some(Ending::Anew)),
-        (Ending::Anew, true, None),
+        (Ending::Restart, false, Some(Ending::Restart)),
+        (Ending::Restart, true, None),
         (refused.clone(), true, Some(refused)),
     ] {
         *lifecycle.ending.lock().unwrap() = Some(ending);

@@ -21,5 +21,5 @@ pub(crate) enum NodeError {
     #[error("cannot load {0}")]
     NotLoaded(String),
     #[error("cannot restart: {0}")]
-    Anew(#[source] std::io::Error),
+    Restart(#[source] std::io::Error),
 }

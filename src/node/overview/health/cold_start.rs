@@ -77,7 +77,7 @@ impl Overview {
         };
         let lists = voters.0.iter().flat_map(|it| it.1.text("health_peers").split_whitespace());
         let mut awaited: Vec<_> = lists.collect();
-        awaited.sort_by(Ord::cmp);
+        awaited.sort();
         awaited.dedup();
         let condition = match () {
             () if voters.is_manual() => "\nonce you run 'mayfly cold-start'".to_owned(),

@@ -204,7 +204,7 @@ fn differ(what: &str, view: &Info) -> Option<Warning> {
         groups.entry(part(line, what)).or_default().push(part(line, "name"));
     }
     let mut groups: Vec<String> = groups.into_values().map(|names| names.join(", ")).collect();
-    groups.sort_by(Ord::cmp);
+    groups.sort();
     let command = match what {
         "users" => "ACL SETUSER",
         "functions" => "FUNCTION LOAD",

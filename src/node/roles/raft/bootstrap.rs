@@ -257,7 +257,7 @@ impl RaftRole {
                     .rejoins_through
                     .get_or_init(|| self.shared.lifecycle.join_addresses());
             }
-            self.shared.lifecycle.end(Ending::Anew);
+            self.shared.lifecycle.end(Ending::Restart);
             self.stop();
         }
     }

@@ -125,7 +125,7 @@ impl ConsistencyChecker {
                     if id == raft.id() {
                         log::error!("this node has diverged; refusing clients and restarting");
                         lifecycle.report(NodeEvent::Diverged);
-                        lifecycle.end(Ending::Anew);
+                        lifecycle.end(Ending::Restart);
                     }
                 }
             }

@@ -35,10 +35,10 @@ fn restart_if_removed(raft: &Raft, shared: &Shared) {
     // A node that was removed while it was joining may have no configuration.
     let mut addresses: Vec<_> = members.chain(shared.lifecycle.join_addresses()).collect();
     addresses.retain(|address| *address != shared.identity.client_address);
-    addresses.sort_by(Ord::cmp);
+    addresses.sort();
     addresses.dedup();
     if !addresses.is_empty() && shared.lifecycle.rejoins_through.set(addresses).is_ok() {
         log::warn!("this node was unreachable for longer than silent-voter-timeout; rejoining");
-        shared.lifecycle.end(Ending::Anew);
+        shared.lifecycle.end(Ending::Restart);
     }
 }
