@@ -125,7 +125,7 @@ fn the_page_on_upgrades_can_be_typed() {
     let version = shells.run(0, page.command("mayfly --version"));
     assert!(version.starts_with("mayfly 0."), "{version}");
     stop(node);
-    page.check_complete(&[]);
+    page.check_complete(&[("mayfly cold-start", "tests/cluster/data/cold_start.rs runs it")]);
 }
 
 #[test]
