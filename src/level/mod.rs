@@ -97,6 +97,9 @@ pub(crate) enum Feature {
     /// and absolute deadlines their time. RESTORE has the option LEASE, and a migration passes on
     /// the date of the source's backups.
     ClockSteps,
+    /// A cache makes room for any write that exceeds its budget, and runs it again. A read that
+    /// exceeds its budget stops a script that may write, so that the script can run again too.
+    Retries,
 }
 
 /// The Redis version whose options and results a cluster has. Scripts can store it, so changing it

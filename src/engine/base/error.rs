@@ -19,6 +19,9 @@ pub enum CommandError {
          'maxmemory' or the memory limit of the voters."
     )]
     OverBudget,
+    /// The same, from a command that knows how many more bytes it needs.
+    #[error("{}", Self::OverBudget)]
+    OverBudgetBy(usize),
     #[error(
         "OOM the command ran, but its reply is too large for the free memory of this node. Ask for \
          less at a time."
@@ -56,6 +59,10 @@ pub enum CommandError {
 impl CommandError {
     pub const fn text(text: &'static str) -> Self {
         Self::Text(Cow::Borrowed(text))
+    }
+
+    pub(in crate::engine) fn is_over_budget(&self) -> bool {
+        matches!(self, Self::OverBudget | Self::OverBudgetBy(_))
     }
 
     /// The reply to EXEC when this error aborts the transaction.

@@ -198,7 +198,7 @@ impl SnapshotIter {
 
     /// Preserves an entry that has been removed from its table.
     pub(crate) fn keep(&mut self, database: u8, entry: Entry) {
-        if self.covers(database, &entry.key) {
+        if self.covers(database, &entry.key) && !self.retained.is_aborted() {
             let bytes = entry.view().footprint();
             self.moved_bytes += bytes;
             self.preserve(database, entry, bytes, Method::Moved);

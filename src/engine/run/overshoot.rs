@@ -6,7 +6,7 @@
 use super::Engine;
 use crate::base::limits::FORCED_EVICTION_BYTES;
 use crate::base::random::Random;
-use crate::engine::handlers::context::dispatch::propagate;
+use crate::engine::handlers::context::dispatch::evict;
 
 impl Engine {
     /// Ends a batch that [`Engine::begin_batch`] started.
@@ -36,14 +36,10 @@ impl Engine {
 
     #[cold]
     fn evict_overshoot(&mut self) {
-        let (allowed, outer) = (self.allowed_bytes(), self.tracking.begin_for_node());
-        while let count @ 1.. = self.replicated.keyspace.force_evictions(allowed) {
-            self.local.stats.forced_evictions += count as u64;
-            if self.replicated.keyspace.has_news() {
-                propagate(&mut self.replicated.keyspace, &mut self.subscribers, &mut self.tracking);
-            }
-        }
-        self.tracking.go_on(outer);
+        let (allowed, clients) =
+            (self.allowed_bytes(), (&mut self.subscribers, &mut self.tracking));
+        self.local.stats.forced_evictions +=
+            evict(&mut self.replicated.keyspace, clients, allowed, &|_, _| false);
         if self.replicated.keyspace.has_ready() {
             // No blocking command uses random numbers.
             self.unblock_ready(self.replicated.keyspace.clock_ms(), &mut Random::new(0));

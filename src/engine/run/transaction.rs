@@ -1,13 +1,15 @@
 //! Runs EXEC with its queued commands, and rolls them back if they exceed their memory budget.
+//! A cache then makes room, and runs them again.
 
 use super::is_unit;
 use crate::engine::base::error::CommandError;
-use crate::engine::base::work::Scope;
+use crate::engine::base::work::{Scope, Work};
 use crate::engine::command::batch::{Caller, Command};
 use crate::engine::command::demand::Demand;
-use crate::engine::command::{spec, traits};
+use crate::engine::command::{State, spec, traits};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::compress::may_decompress;
+use crate::engine::handlers::context::budget::retry::Retry;
 use crate::engine::handlers::context::budget::{Budget, growth_bound};
 use crate::engine::handlers::context::dispatch::propagate;
 use crate::engine::handlers::context::rollback::Failure;
@@ -43,12 +45,14 @@ impl Context<'_> {
         self.request.work.scope = Scope::Transaction;
         let measured = exec.caller.filter(|_| self.may_reply_too_much(ahead.clone()));
         let budget = self.transaction_budget(ahead.clone());
-        if measured.is_none() && self.certainly_fits(ahead, budget) {
+        if measured.is_none() && self.certainly_fits(ahead.clone(), budget) {
             for command in commands {
                 self.run_queued(&command);
                 self.local.memory.measure(self.keyspace, 0);
             }
-        } else if let Err(error) = self.run_with_checkpoint(commands, measured, budget) {
+        } else if let Err(error) =
+            self.run_with_checkpoint((commands, ahead), measured, budget, session.is_some())
+        {
             self.reply.truncate(start);
             self.fail(exec, &error.aborting_exec());
         }
@@ -98,30 +102,63 @@ impl Context<'_> {
     #[cold]
     fn run_with_checkpoint<'b>(
         &mut self,
-        mut commands: impl Iterator<Item = Command<'b>>,
+        (commands, again): (
+            impl Iterator<Item = Command<'b>>,
+            impl Iterator<Item = Command<'b>> + Clone,
+        ),
         measured: Option<Caller>,
         budget: Budget,
+        has_watched: bool,
     ) -> Result<(), CommandError> {
+        let (start, mut retry) = (self.reply.buffer.len(), None);
         self.checkpoint();
         self.entry.checkpoints.budget = budget;
-        while self.entry.checkpoints.failure().is_none() {
-            let Some(command) = commands.next() else {
-                self.commit();
-                return Ok(());
-            };
+        self.run_until_failure(commands, measured);
+        while let Some(failure) = self.entry.checkpoints.failure() {
+            if failure == Failure::Panic {
+                self.roll_back();
+                return Err(CommandError::Panic);
+            }
+            let retry = retry.get_or_insert_with(|| {
+                Retry::of_commands(self.keyspace, again.clone(), has_watched)
+            });
+            let may_retry = self.retries_any_write()
+                && again.clone().all(|it| is_undone(&it))
+                && retry.note_failure(self, false);
+            self.roll_back();
+            self.reply.truncate(start);
+            let account = may_retry.then(|| retry.next_account(self, 0)).flatten();
+            let account = account.ok_or(CommandError::OverBudget)?;
+            self.request.work = Work::default();
+            self.request.work.scope = Scope::Transaction;
+            self.checkpoint();
+            self.entry.checkpoints.account = Some(account);
+            self.run_until_failure(again.clone(), measured);
+        }
+        self.commit();
+        Ok(())
+    }
+
+    /// Takes all commands, and runs those up to the first that fails the transaction.
+    fn run_until_failure<'b>(
+        &mut self,
+        commands: impl Iterator<Item = Command<'b>>,
+        measured: Option<Caller>,
+    ) {
+        for command in commands {
+            if self.entry.checkpoints.failure().is_some() {
+                continue;
+            }
+            if let Some(mut account) = self.entry.checkpoints.account {
+                account.begin_command(self, command.arguments.len(), 0);
+                self.entry.checkpoints.account = Some(account);
+            }
             let parts = (spec(command.id), command.database, &command.arguments[..]);
             self.run_undoable(parts, |context| match measured {
                 Some(caller) => context.run_measured(&command, caller.protocol),
                 None => context.run_queued(&command),
             });
         }
-        commands.for_each(drop);
-        let error = match self.entry.checkpoints.failure() {
-            Some(Failure::Panic) => CommandError::Panic,
-            _ => CommandError::OverBudget,
-        };
-        self.roll_back();
-        Err(error)
     }
 
     /// Runs a command of a transaction and appends its reply.
@@ -130,4 +167,11 @@ impl Context<'_> {
         self.run_timed(command);
         (self.database, self.session, self.request.caller, self.request.command) = outer;
     }
+}
+
+/// Whether a rollback takes back all that the command has done, so that it may run twice.
+fn is_undone(command: &Command<'_>) -> bool {
+    let spec = spec(command.id);
+    let subcommand = command.arguments.first().and_then(|name| spec.subcommand(name));
+    subcommand.unwrap_or(spec).touches != Some(State::Clients)
 }

@@ -18,7 +18,7 @@ use crate::engine::command::{
 };
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::Incident;
-use crate::engine::handlers::context::budget::cleanup::CleanupBudget;
+use crate::engine::handlers::context::budget::account::Account;
 use crate::engine::handlers::context::budget::request_share;
 use crate::engine::handlers::context::database_limit;
 use crate::engine::handlers::context::rollback::Failure;
@@ -95,8 +95,8 @@ pub(crate) struct Caller<'a, 'b> {
     /// The size of the script's result so far, as counted by [`value_bytes`].
     pub(crate) result_bytes: usize,
     has_written: bool,
-    /// Set for the second run of a script that has run out of memory.
-    pub(super) cleanup: Option<CleanupBudget>,
+    /// Set if the script, or its transaction, runs again because it has run out of memory.
+    pub(super) account: Option<Account>,
 }
 
 impl<'a, 'b> Caller<'a, 'b> {
@@ -123,7 +123,7 @@ impl<'a, 'b> Caller<'a, 'b> {
             outer_work,
             result_bytes: 0,
             has_written: false,
-            cleanup: None,
+            account: context.entry.checkpoints.account.filter(|_| has_checkpoint),
             has_checkpoint,
             share_bytes,
             longest_reply: 0,
@@ -171,38 +171,35 @@ impl<'a, 'b> Caller<'a, 'b> {
         self.has_checkpoint && (self.has_written || self.outer_work.scope == Scope::Transaction)
     }
 
-    /// The budget for a second run, if the script may get one after this stop.
-    #[cold]
-    pub(super) fn cleanup_after(&self, stop: Stop) -> Option<CleanupBudget> {
-        let may_help = self.has_checkpoint && matches!(stop, Stop::Memory | Stop::Budget);
-        may_help.then(|| CleanupBudget::after_failure(self.context))?
+    pub(super) fn can_roll_back(&self) -> bool {
+        self.has_checkpoint
     }
 
-    /// In a second run: limits the next command to what Lua has left of the budget.
+    /// With an account: limits the next command to what Lua has left of it.
     pub(crate) fn limit_command(&mut self, arguments: usize, lua_bytes: usize) {
-        let Some(budget) = &mut self.cleanup else { return };
-        self.share_bytes = budget.begin_command(self.context, arguments, lua_bytes);
+        let Some(account) = &mut self.account else { return };
+        self.share_bytes = account.begin_command(self.context, arguments, lua_bytes);
         self.reply.buffer.clear();
         self.reply.buffer.shrink_to(BUFFER_KEPT);
         self.reply.set_bound(ReplyBound::Bytes(self.share_bytes));
     }
 
-    /// In a second run: the size to which Lua may grow after the last command. Aborts the script if
+    /// With an account: the size to which Lua may grow after the last command. Aborts the script if
     /// Lua is larger already.
     pub(crate) fn lua_bytes_max(&mut self, lua_bytes: usize) -> usize {
         let (keyspace, reply_bytes) = (&*self.context.keyspace, self.reply.buffer.len());
-        let bytes_max = self.cleanup.map_or(0, |it| it.lua_bytes_max(keyspace, reply_bytes));
+        let bytes_max = self.account.map_or(0, |it| it.lua_bytes_max(keyspace, reply_bytes));
         if lua_bytes > bytes_max {
             self.abort.get_or_insert(Stop::Memory);
         }
         bytes_max.max(lua_bytes)
     }
 
-    /// After a second run: whether the script may keep its writes.
-    pub(crate) fn has_cleaned_up(&self, lua_bytes: usize) -> bool {
+    /// With an account: whether the script may keep its writes.
+    pub(crate) fn may_commit(&self, lua_bytes: usize) -> bool {
         let may_commit =
-            |it: CleanupBudget| it.may_commit(self.context.keyspace, lua_bytes, self.result_bytes);
-        !self.has_checkpoint || self.cleanup.is_some_and(may_commit)
+            |it: Account| it.may_commit(self.context.keyspace, lua_bytes, self.result_bytes);
+        !self.has_checkpoint || self.account.is_some_and(may_commit)
     }
 
     /// Limits the next command to the memory that Lua has left, in equal parts for its arguments,
@@ -226,8 +223,8 @@ impl<'a, 'b> Caller<'a, 'b> {
     /// Aborts the script if it has borrowed more already.
     pub(crate) fn lend_to(&mut self, footprint: &Footprint, reply_bytes: usize) {
         self.longest_reply = self.longest_reply.max(reply_bytes);
-        footprint.set_available(match self.cleanup {
-            Some(budget) => budget.footprint_max(self.context.keyspace, reply_bytes),
+        footprint.set_available(match self.account {
+            Some(account) => account.footprint_max(self.context.keyspace, reply_bytes),
             None => self.context.unspent_bytes().saturating_sub(self.longest_reply),
         });
         if footprint.bytes() > footprint.bytes_max() {
@@ -394,6 +391,10 @@ impl<'a, 'b> Caller<'a, 'b> {
                 Some(Stop::Panic)
             }
             (Some(Incident::Panic), _) | (_, Some(Failure::Panic)) => Some(Stop::Panic),
+            (Some(Incident::OverBudget(lack)), None) => self.has_checkpoint.then(|| {
+                self.context.entry.checkpoints.lack = lack;
+                Stop::Budget
+            }),
             _ => Some(Stop::Budget),
         }
     }
@@ -432,8 +433,13 @@ impl<'a, 'b> Caller<'a, 'b> {
             return Err(AFTER_OWN_REPLY);
         }
         // One Lua string can be passed thousands of times.
-        if args.iter().map(|arg| arg.len()).sum::<usize>() > self.share_bytes {
+        let bytes = args.iter().map(|arg| arg.len()).sum::<usize>();
+        if bytes > self.share_bytes {
             self.abort = Some(Stop::Budget);
+            if self.has_checkpoint {
+                let lack = self.context.lack_of(self.share_bytes, bytes - self.share_bytes);
+                self.context.entry.checkpoints.lack = lack;
+            }
             return Err(CommandError::OverBudget);
         }
         if self.checks_growth | self.slot_rule.is_some() {

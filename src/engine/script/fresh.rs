@@ -24,13 +24,13 @@ pub(crate) struct FreshExchange<'e, 'r, 'a, 'b> {
 impl Service for FreshExchange<'_, '_, '_, '_> {
     fn call(&mut self, function: u8, arguments: &[Token<'_>], is_deep: bool) -> bool {
         let footprint = self.footprint;
-        let cleanup_bytes = self.inner.caller.cleanup.is_some().then(|| self.lua.used_memory());
-        if let Some(lua_bytes) = cleanup_bytes {
+        let accounted_bytes = self.inner.caller.account.is_some().then(|| self.lua.used_memory());
+        if let Some(lua_bytes) = accounted_bytes {
             self.inner.caller.limit_command(arguments.len(), lua_bytes);
             self.inner.caller.lend_to(footprint, 0);
         }
-        // A cleanup's budget covers a quarter more than its objects.
-        let is_covered = cleanup_bytes.is_some_and(|of| footprint.bytes() <= of / 4 * 5);
+        // An account covers a quarter more than the objects.
+        let is_covered = accounted_bytes.is_some_and(|of| footprint.bytes() <= of / 4 * 5);
         let raises = match footprint.left().filter(|_| !is_covered) {
             None => self.inner.call(function, arguments, is_deep),
             Some(left) => {
@@ -40,7 +40,7 @@ impl Service for FreshExchange<'_, '_, '_, '_> {
                 raises
             }
         };
-        if let Some(lua_bytes) = cleanup_bytes {
+        if let Some(lua_bytes) = accounted_bytes {
             collector::set_limit(self.lua, self.inner.caller.lua_bytes_max(lua_bytes));
         }
         let reply_bytes = self.inner.caller.reply().len();

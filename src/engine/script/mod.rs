@@ -30,9 +30,9 @@
 //!   Both shrink with the cluster's free memory. So does the size of the kept state, since a script
 //!   does not pay there for code and strings that the state already holds. A fresh state also
 //!   limits the holes that its garbage leaves (`fresh`).
-//! - **Cleanups.** A script that runs out of memory without having added data is rolled back, and
-//!   runs once more in a fresh state with all of the voters' free memory. It must then shrink the
-//!   data. All nodes fail the first run alike, so all make the second.
+//! - **Retries.** A script that runs out of memory is rolled back, and may run again in a fresh
+//!   state with all of the voters' free memory (`budget::retry`). All nodes fail a run alike, so
+//!   all make the next.
 //! - **Stack depth.** Lua's limits on nesting depend on earlier scripts, so the kept state defers
 //!   to a fresh one wherever a script could observe them.
 //! - **Short scripts and functions** run in a bytecode evaluator (`evaluator`) instead of Lua,
@@ -95,7 +95,8 @@ use crate::engine::base::number::parse_integer;
 use crate::engine::base::pools;
 use crate::engine::base::settings::SettingKey;
 use crate::engine::handlers::Context;
-use crate::engine::handlers::context::budget::cleanup::CleanupBudget;
+use crate::engine::handlers::context::budget::account::Account;
+use crate::engine::handlers::context::budget::retry::Retry;
 use crate::engine::handlers::context::budget::{request_share, unused_bytes};
 use crate::engine::handlers::context::database_limit;
 use crate::engine::state::scripts::shebang;
@@ -334,6 +335,16 @@ impl Job<'_> {
         }
     }
 
+    #[cold]
+    fn retry(&self, context: &Context<'_>) -> Box<Retry> {
+        Box::new(match self {
+            Self::Script { keys, arguments, .. } | Self::Function { keys, arguments, .. } => {
+                Retry::of_script(context, keys, arguments)
+            }
+            Self::Compile { .. } | Self::Library { .. } => Retry::default(),
+        })
+    }
+
     /// Whether the job is about a library.
     fn is_of_library(&self) -> bool {
         matches!(self, Self::Library { .. } | Self::Function { .. })
@@ -496,8 +507,8 @@ fn permit(context: &Context<'_>, flags: ScriptFlags, is_ro: bool) -> Result<(), 
     Ok(())
 }
 
-/// Runs a job in the kept state, and retries it in a fresh one if it exceeds the allotments.
-/// Returns the functions that a library has registered.
+/// Runs a job, several times if it needs more memory. Returns the functions that a library has
+/// registered.
 fn run(
     context: &mut Context<'_>,
     job: &Job<'_>,
@@ -516,27 +527,29 @@ fn run(
     // node that kills it.
     let outer_random = std::mem::replace(context.random, Random::new(seed));
     let mut caller = caller_of(context, job, (flags, is_ro), (buffers, recorded_max));
-    let mut attempt = runtime.warm(limits).attempt(job, &mut caller, seed);
-    runtime.warm.take_if(|vm| !vm.adapt_to(&limits));
-    let is_exceeded = matches!(attempt, Attempt::Exceeded(Stop::Instructions | Stop::Memory));
-    if is_exceeded && caller.abort().is_none() {
-        caller.restart(start);
-        caller.stop_recording();
-        let limits = limits.of_fresh_state(caller.context(), job);
-        attempt = Vm::new(Kind::Fresh, limits).attempt(job, &mut caller, seed);
-    }
-    if let Some(stop) = caller.abort() {
-        attempt = Attempt::Exceeded(stop);
-    }
-    if let Attempt::Exceeded(stop) = attempt
-        && let Some(budget) = caller.cleanup_after(stop).filter(|it| it.bytes > limits.memory)
+    let mut attempt = match caller.account {
+        None => run_first(&mut runtime, &mut caller, job, (limits, seed), start),
+        Some(account) => run_again(&mut caller, job, (limits, seed), account)
+            .unwrap_or(Attempt::Exceeded(Stop::Budget)),
+    };
+    let mut retry = None;
+    while let Attempt::Exceeded(stop @ (Stop::Memory | Stop::Budget)) = attempt
+        && caller.can_roll_back()
+        && let retry = retry.get_or_insert_with(|| job.retry(caller.context()))
+        && retry.note_failure(caller.context(), stop == Stop::Memory)
     {
-        runtime.clear();
         let buffers = caller.end(true);
         context.reply.truncate(start);
-        context.make_room(budget.bytes, 0);
+        let account = retry.next_account(context, limits.memory);
+        if let Some(account) = account {
+            runtime.clear();
+            context.make_room(account.bytes, 0);
+        }
         caller = caller_of(context, job, (flags, is_ro), (buffers, 0));
-        attempt = run_cleanup(&mut caller, job, (limits, budget), seed).unwrap_or(attempt);
+        match account.and_then(|it| run_again(&mut caller, job, (limits, seed), it)) {
+            Some(next) => attempt = next,
+            None => break,
+        }
     }
     if matches!(attempt, Attempt::Done(Outcome::Replied)) && !caller.can_reply() {
         attempt = Attempt::Exceeded(Stop::Budget);
@@ -580,26 +593,50 @@ fn caller_of<'a, 'b>(
     caller
 }
 
-/// The second run of a script. Returns `None` if it turns out not to be a cleanup.
-#[cold]
-fn run_cleanup(
+/// Runs a job in the kept state, and restarts it in a fresh one if it exceeds the allotments.
+#[inline(always)]
+fn run_first(
+    runtime: &mut Runtime,
     caller: &mut Caller<'_, '_>,
     job: &Job<'_>,
-    (limits, budget): (Limits, CleanupBudget),
-    seed: u64,
+    (limits, seed): (Limits, u64),
+    reply_start: usize,
+) -> Attempt {
+    let mut attempt = runtime.warm(limits).attempt(job, caller, seed);
+    runtime.warm.take_if(|vm| !vm.adapt_to(&limits));
+    let is_exceeded = matches!(attempt, Attempt::Exceeded(Stop::Instructions | Stop::Memory));
+    if is_exceeded && caller.abort().is_none() {
+        caller.restart(reply_start);
+        caller.stop_recording();
+        let limits = limits.of_fresh_state(caller.context(), job);
+        attempt = Vm::new(Kind::Fresh, limits).attempt(job, caller, seed);
+    }
+    if let Some(stop) = caller.abort() {
+        attempt = Attempt::Exceeded(stop);
+    }
+    attempt
+}
+
+/// Runs a job in a fresh state, on an account. Returns `None` if it ends but may not commit.
+#[cold]
+fn run_again(
+    caller: &mut Caller<'_, '_>,
+    job: &Job<'_>,
+    (limits, seed): (Limits, u64),
+    account: Account,
 ) -> Option<Attempt> {
-    caller.cleanup = Some(budget);
+    caller.account = Some(account);
     caller.stop_recording();
     let context = caller.context();
     *context.random = Random::new(seed);
     let mut limits = limits.of_fresh_state(context, job);
-    limits.memory = budget.lua_bytes_max(context.keyspace, 0);
+    limits.memory = account.lua_bytes_max(context.keyspace, 0);
     limits.footprint = 0;
-    // The budget does not see what the libraries allocate outside Lua.
-    limits.spare_memory = Some(budget.bytes / 16);
+    // The account does not see what the libraries allocate outside Lua.
+    limits.spare_memory = Some(account.bytes / 16);
     let mut vm = Vm::new(Kind::Fresh, limits);
     match (vm.attempt(job, caller, seed), caller.abort()) {
         (_, Some(stop)) | (Attempt::Exceeded(stop), _) => Some(Attempt::Exceeded(stop)),
-        (done, None) => caller.has_cleaned_up(vm.bytes()).then_some(done),
+        (done, None) => caller.may_commit(vm.bytes()).then_some(done),
     }
 }

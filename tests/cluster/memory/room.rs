@@ -14,7 +14,10 @@ use crate::wait::{self, LONG};
 
 permit::exclusive!(on_both_layouts: a_full_cache_takes_requests_of_a_quarter_of_its_size);
 
-on_both_layouts!(a_cache_keeps_its_size_when_its_values_get_smaller);
+on_both_layouts!(
+    a_cache_keeps_its_size_when_its_values_get_smaller,
+    a_pipeline_of_short_requests_with_large_results_runs_in_order,
+);
 
 on_one_layout!(
     a_low_maxmemory_costs_only_the_keys_that_must_go,
@@ -78,6 +81,27 @@ fn a_full_cache_takes_requests_of_a_quarter_of_its_size(layout: Layout) {
         assert_eq!(third.call_argv(&[b"RPUSH", b"list", &value]), Value::Integer(1));
     });
     first.wait_for("mem_reserved", "0");
+    check_peaks(&cluster);
+    check_same_digests(&cluster, &cluster.all());
+}
+
+/// With this `maxmemory`, each of the large results needs more than the free memory.
+fn a_pipeline_of_short_requests_with_large_results_runs_in_order(layout: Layout) {
+    let _permit = permit::whole_machine();
+    let (cluster, bound) = full_cache(3, layout, "--maxmemory 170mb", 20_000);
+    let (mut client, len) = (cluster.client(cluster.followers()[0]), bound / 4);
+    let script = "redis.call('INCR','runs')return(redis.call('SETRANGE','large',ARGV[1],'x'))";
+    let grow = format!("SETRANGE large {len} x");
+    for large in [grow, format!("EVAL {script} 1 runs {len}")] {
+        let lines = [large, "APPEND large y".into(), "STRLEN large".into(), "DEL large".into()];
+        let expected = [len + 1, len + 2, len + 2, 1].map(|it| Value::Integer(it as i64));
+        assert_eq!(client.pipeline(&lines).unwrap(), expected, "{}", lines[0]);
+        assert!(client.number::<usize>("used_memory") > bound / 2);
+        if lines[0].starts_with("SETRANGE") {
+            fill(&mut client, "more", bound / 3, 20_000);
+        }
+    }
+    assert_eq!(client.call("GET runs"), Value::bulk("1"));
     check_peaks(&cluster);
     check_same_digests(&cluster, &cluster.all());
 }

@@ -13,12 +13,12 @@ use crate::engine::command::{
 use crate::engine::export::effects::{self, Cause};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::Incident;
-use crate::engine::handlers::context::rollback::Failure;
-use crate::engine::keyspace::{Keyspace, SessionId};
+use crate::engine::keyspace::{IsSpared, Keyspace, SessionId};
 use crate::engine::state::acl::{Acl, CallSite, Denied};
 use crate::engine::state::notifications::publish_events;
 use crate::engine::state::pubsub::Subscribers;
 use crate::engine::state::tracking::Tracking;
+use crate::level::Feature;
 
 /// Propagates the last command's changes: effects for Redis replicas, keyspace notifications, and
 /// invalidations for tracking clients.
@@ -31,6 +31,26 @@ pub(in crate::engine) fn propagate(
     effects::record(keyspace, Cause::default());
     publish_events(keyspace, subscribers);
     tracking.invalidate(keyspace.take_changes());
+}
+
+/// Evicts keys without the leader until the data is within `bytes_max`, and propagates that.
+/// Returns their number.
+#[cold]
+pub(in crate::engine) fn evict(
+    keyspace: &mut Keyspace,
+    (subscribers, tracking): (&mut Subscribers, &mut Tracking),
+    bytes_max: usize,
+    is_spared: IsSpared<'_>,
+) -> u64 {
+    let (outer, mut total) = (tracking.begin_for_node(), 0);
+    while let count @ 1.. = keyspace.force_evictions(bytes_max, is_spared) {
+        total += count as u64;
+        if keyspace.has_news() {
+            propagate(keyspace, subscribers, tracking);
+        }
+    }
+    tracking.go_on(outer);
+    total
 }
 
 impl Context<'_> {
@@ -117,7 +137,11 @@ impl Context<'_> {
 
     #[inline(always)]
     fn run_and_reply(&mut self, command: &Command<'_>, traits: &Traits, start: usize) {
-        match self.dispatch(command, traits) {
+        let mut result = self.dispatch(command, traits);
+        if let Err(error) = result {
+            result = self.retry_command((command, traits), start, error);
+        }
+        match result {
             Ok(()) if self.request.waits => {
                 self.reply.truncate(start);
                 // A blocked command is counted when it completes.
@@ -219,6 +243,16 @@ impl Context<'_> {
         }
     }
 
+    #[cold]
+    pub(super) fn dispatch_again(
+        &mut self,
+        command: &Command<'_>,
+        traits: &Traits,
+    ) -> Result<(), CommandError> {
+        self.local.memory.recheck();
+        self.dispatch(command, traits)
+    }
+
     /// Checks a command against the work limit. Frees flushed data first if it may allocate a lot.
     #[inline(never)]
     fn admit(&mut self, command: &Command<'_>) -> Result<(), CommandError> {
@@ -233,8 +267,14 @@ impl Context<'_> {
 
     #[cold]
     pub(in crate::engine) fn fail(&mut self, command: &Command<'_>, error: &CommandError) {
-        if *error == CommandError::OverBudget && spec(command.id).is_write() {
-            self.entry.checkpoints.fail(Failure::OverBudget);
+        match self.lack_in(error) {
+            Some(lack) if spec(command.id).is_write() => self.entry.checkpoints.exceed(lack),
+            Some(lack)
+                if self.request.work.scope == Scope::Script && self.level.has(Feature::Retries) =>
+            {
+                self.entry.incident = Some(Incident::OverBudget(lack));
+            }
+            _ => {}
         }
         self.local.stats.commands[slot_of(command)].failed += 1;
         let (text, is_script) = (error.to_string(), spec(command.id).runs_script());

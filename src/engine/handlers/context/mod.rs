@@ -44,6 +44,7 @@ use crate::engine::state::tracking::Tracking;
 use crate::engine::types::json::dialect::Dialect;
 use crate::level::Level;
 use crate::numbers::{MemberId, Millis};
+use budget::retry::Lack;
 use panics::Panics;
 use rollback::Checkpoints;
 use time::ScriptClock;
@@ -112,6 +113,8 @@ pub(in crate::engine) struct CurrentEntry {
     pub(crate) start_bytes: usize,
     /// The size of the data at which the room that is reserved for the batch ends; 0 without any.
     pub(crate) reserved_end: usize,
+    /// The room of a single command that runs again; 0 at any other time.
+    pub(crate) granted_bytes: usize,
     pub(crate) checkpoints: Checkpoints,
     /// A failure that a command reports to the script that called it, if any.
     pub(crate) incident: Option<Incident>,
@@ -121,6 +124,8 @@ pub(in crate::engine) struct CurrentEntry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::engine) enum Incident {
     ReplyTooLarge,
+    /// A read has exceeded its room. This aborts only a script that can be rolled back.
+    OverBudget(Lack),
     Panic,
 }
 

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::budget::Budget;
+use super::budget::account::Account;
+use super::budget::retry::Lack;
 use super::database_limit;
 use crate::engine::base::settings::Settings;
 use crate::engine::command::demand::Demand;
@@ -34,6 +36,10 @@ pub(in crate::engine) struct Checkpoints {
     pub(super) result_bytes: usize,
     /// Why the whole request must be rolled back. Cleared with the outermost checkpoint.
     failure: Option<Failure>,
+    /// What it has lacked when it last exceeded a limit.
+    pub(crate) lack: Lack,
+    /// Set while a transaction runs again. Its scripts draw on the same account.
+    pub(crate) account: Option<Account>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,11 +97,19 @@ impl Checkpoints {
         }
     }
 
+    /// Like [`Self::fail`], for a request that has exceeded its budget.
+    pub(crate) fn exceed(&mut self, lack: Lack) {
+        if !self.open.is_empty() && self.failure.is_none() {
+            (self.failure, self.lack) = (Some(Failure::OverBudget), lack);
+        }
+    }
+
     #[inline]
     fn pop(&mut self) -> Checkpoint {
         let checkpoint = self.open.pop().expect("invariant: a checkpoint is open");
         if self.open.is_empty() {
             (self.failure, self.result_bytes) = (None, 0);
+            (self.lack, self.account) = (Lack::Unknown, None);
         }
         checkpoint
     }
@@ -148,8 +162,8 @@ impl Context<'_> {
         // Skip the first argument: it is a key, and keys are charged when first modified.
         let only_removes = || match spec.name {
             "del" | "unlink" => true,
-            // The cleanup budget charges for each of these arguments itself.
-            "zrem" | "srem" | "hdel" => self.entry.checkpoints.budget.is_of_cleanup,
+            // An account charges for each of these arguments itself.
+            "zrem" | "srem" | "hdel" => self.entry.checkpoints.budget.has_account,
             _ => false,
         };
         // What these replace is charged with their keys, or else covered by the reserved room.
@@ -169,7 +183,8 @@ impl Context<'_> {
             && (keyspace.memory() > data_bytes.max(budget.start_bytes) || target() != database)
             && database_limit::is_exhausted(keyspace, target());
         if !self.request.is_imported && (overfills_database || !budget.allows(keyspace, 0)) {
-            self.entry.checkpoints.fail(Failure::OverBudget);
+            let lack = if overfills_database { Lack::TooMuch } else { budget.lack(keyspace) };
+            self.entry.checkpoints.exceed(lack);
         }
     }
 

@@ -58,6 +58,14 @@ impl Keyspace {
         }
     }
 
+    /// Makes the iteration hit its copy-on-write limit, so that it retains no further keys.
+    pub(in crate::engine) fn abort_walk(&mut self) {
+        if let Some(SnapshotIter { retained, .. }) = self.snapshot_iter.as_deref() {
+            retained.set_bytes_max(0);
+            retained.charge(1);
+        }
+    }
+
     /// Whether the iteration has hit its copy-on-write limit. It then visits nothing more, and its
     /// owner must end it.
     pub(crate) fn is_walk_aborted(&self) -> bool {

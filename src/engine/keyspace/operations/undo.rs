@@ -64,6 +64,7 @@ pub(in crate::engine) struct Sealed {
     /// The sum of their charges.
     bytes: usize,
     log_bytes: usize,
+    first_change_bytes: usize,
     /// The current section belongs to a script within a transaction.
     is_nested: bool,
 }
@@ -75,6 +76,7 @@ struct Charge {
     start_bytes: usize,
     displaced_bytes: usize,
     step_bytes: usize,
+    first_change_bytes: usize,
     removals: usize,
     /// The steps of those removals, which are not part of `step_bytes`.
     removal_bytes: usize,
@@ -188,6 +190,7 @@ impl Keyspace {
         let section = mem::take(&mut self.undo);
         self.sealed.bytes += SECTION_BYTES + section.charge.bytes();
         self.sealed.log_bytes += section.charge.log_bytes();
+        self.sealed.first_change_bytes += section.charge.first_change_bytes;
         if !section.steps.is_empty() || section.removed.is_some() || !section.origins.is_empty() {
             self.sealed.sections.push(Undo { spent: IndexMap::default(), ..section });
         }
@@ -210,6 +213,12 @@ impl Keyspace {
     /// The current section's charge for the keys that it has created, modified or moved.
     pub(in crate::engine) fn changed_key_bytes(&self) -> usize {
         self.undo.charge.step_bytes
+    }
+
+    /// The memory of the undo steps that are charged only for a key's first change in a log entry,
+    /// even if that is rolled back.
+    pub(in crate::engine) fn first_change_bytes(&self) -> usize {
+        self.sealed.first_change_bytes + self.undo.charge.first_change_bytes
     }
 
     /// About the original size of the large values that the current section has modified.
@@ -275,9 +284,12 @@ impl Keyspace {
         let entry = home.table.at(position);
         if change == Change::Made || entry.version() != self.version {
             // The key is copied into its step and into `spent`.
-            undo.charge.step_bytes += CHANGED_KEY_BYTES + 2 * entry.long_key_bytes();
-            if change == Change::Whole {
-                undo.charge.displaced_bytes += entry.footprint();
+            let step = CHANGED_KEY_BYTES + 2 * entry.long_key_bytes();
+            let replaced = if change == Change::Whole { entry.footprint() } else { 0 };
+            undo.charge.step_bytes += step;
+            undo.charge.displaced_bytes += replaced;
+            if change != Change::Made {
+                undo.charge.first_change_bytes += 2 * step + replaced;
             }
         }
         if change == Change::Whole {

@@ -5,26 +5,27 @@
 //!   the command table, and checks its [`Room`] before allocating. Any other command adds at most a
 //!   small multiple of its argument size, plus [`COMMAND_GROWTH_BYTES`].
 //! - A script or transaction has one [`Budget`] for all its commands, including the undo log, and
-//!   is rolled back if it exceeds the budget (`rollback`). A script may get a second run
-//!   (`cleanup`).
+//!   is rolled back if it exceeds the budget (`rollback`).
+//! - A request that has exceeded its budget may run again with a larger one (`retry`).
 //! - Near the memory ceiling, commands that add data are rejected. This limits what a
 //!   pipeline can add. A cache evicts instead.
 //! - A command without the `denyoom` flag that is about to add data calls
 //!   [`Context::check_growth`]. The conformance test finds those that do not.
 //!
-//! A request must fit beside the present data, because the memory of evicted keys does not return
-//! to the system at once. A cache therefore evicts for a large one before it is submitted
-//! ([`crate::engine::base::reservations`]), and its budget is then at least the reserved room.
+//! A request must fit beside the present data. If its arguments show that it is large, a cache
+//! evicts for it by the policy before it is submitted ([`crate::engine::base::reservations`]), and
+//! its budget is then at least the reserved room.
 //!
 //! The reply to a read exists on one node only, which limits it according to its own free memory
 //! ([`crate::engine::base::reply::ReplyBound`]). That to a write has a budget, since nothing could
 //! bring back what it contained: pops are checked beforehand, and other requests are rolled back.
 
-pub(in crate::engine) mod cleanup;
+pub(in crate::engine) mod account;
 mod free;
+pub(in crate::engine) mod retry;
 
+use self::retry::Lack;
 use super::database_limit;
-use super::rollback::Failure;
 use crate::base::limits::{
     COMMAND_GROWTH_BYTES, HEADROOM_BYTES_MIN, REPLY_UNCHECKED_BYTES, REQUEST_HEADROOM_SHARE,
     REQUEST_OVERSHOOT_BYTES_MIN, REQUEST_OVERSHOOT_SHARE, SHORT_REPLY_BYTES,
@@ -61,10 +62,11 @@ impl Room {
         self.0
     }
 
+    /// Checks all that the command is about to allocate. A cache may evict that much for it.
     #[inline]
     pub(crate) fn check(self, bytes: usize) -> Result<(), CommandError> {
         if bytes > self.0 {
-            return Err(CommandError::OverBudget);
+            return Err(CommandError::OverBudgetBy(bytes - self.0));
         }
         if bytes >= HOOKED_BYTES_MIN {
             (self.1)(bytes);
@@ -76,7 +78,7 @@ impl Room {
     /// so it can briefly need twice that size.
     #[inline]
     pub(crate) fn check_growing(self, bytes: usize) -> Result<(), CommandError> {
-        self.check(bytes.saturating_mul(2))
+        self.check(bytes.saturating_mul(2)).map_err(|_| CommandError::OverBudget)
     }
 
     /// Collects a data-dependent number of items, and fails if they do not fit.
@@ -90,7 +92,7 @@ impl Room {
     /// Reserves bytes for the rest of the command.
     #[inline]
     pub(crate) fn take(&mut self, bytes: usize) -> Result<(), CommandError> {
-        self.check(bytes)?;
+        self.check(bytes).map_err(|_| CommandError::OverBudget)?;
         self.0 -= bytes;
         Ok(())
     }
@@ -107,8 +109,8 @@ pub(in crate::engine) struct Budget {
     drain_bytes: usize,
     /// The size of the data at the start.
     pub(super) start_bytes: usize,
-    /// A [`cleanup::CleanupBudget`] sets `held_bytes_max` before each command.
-    pub(super) is_of_cleanup: bool,
+    /// An [`account::Account`] sets `held_bytes_max` before each command.
+    pub(super) has_account: bool,
     /// The cache has made room for this transaction.
     pub(crate) is_reserved: bool,
 }
@@ -170,10 +172,15 @@ impl Budget {
                 || held_bytes <= self.cleanup_bytes(keyspace, data_bytes))
     }
 
+    /// What a request lacks that is no longer [allowed](Self::allows).
+    pub(super) fn lack(self, keyspace: &Keyspace) -> Lack {
+        if keyspace.memory() > self.data_bytes_max { Lack::TooMuch } else { Lack::Unknown }
+    }
+
     /// Limit on the data plus the undo log while the data is smaller than at the start. The undo
     /// step of a removed key takes about twice its charge, so this is half of the unused memory.
     fn cleanup_bytes(self, keyspace: &Keyspace, data_bytes: usize) -> usize {
-        match data_bytes < self.start_bytes && !self.is_of_cleanup {
+        match data_bytes < self.start_bytes && !self.has_account {
             true => self.start_bytes + unused_bytes(keyspace, self.start_bytes) / 4,
             false => 0,
         }
@@ -332,6 +339,7 @@ impl Context<'_> {
         let bytes = match self.entry.checkpoints.budget() {
             Some(budget) => budget.room(self.keyspace).max(COMMAND_GROWTH_BYTES),
             None => headroom(self.keyspace)
+                .max(self.entry.granted_bytes)
                 .max(self.entry.reserved_end.saturating_sub(self.keyspace.memory())),
         };
         bytes.min(self.request.room_max.unwrap_or(usize::MAX))
@@ -384,7 +392,7 @@ impl Context<'_> {
         let fits = total <= SHORT_REPLY_BYTES || bytes < self.result_room();
         self.entry.checkpoints.result_bytes = total;
         if !fits {
-            self.entry.checkpoints.fail(Failure::OverBudget);
+            self.entry.checkpoints.exceed(Lack::TooMuch);
         }
         fits
     }

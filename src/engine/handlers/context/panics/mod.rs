@@ -66,6 +66,7 @@ impl Context<'_> {
         while self.entry.checkpoints.depth() > depth {
             self.roll_back();
         }
+        self.entry.granted_bytes = 0;
         if spec.changes(&args) && !self.keyspace.are_reads_local() {
             self.entry.checkpoints.fail(Failure::Panic);
             self.count_panic_in_write();

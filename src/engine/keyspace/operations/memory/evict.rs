@@ -10,7 +10,23 @@ use crate::engine::keyspace::{Keyspace, Position};
 /// that are buffered. Finding the first one takes about as long as removing that many.
 const FORCED_PER_STEP: usize = 128;
 
+/// Whether a forced eviction must leave the key with this hash and footprint.
+pub(crate) type IsSpared<'a> = &'a dyn Fn(u64, usize) -> bool;
+
 impl Keyspace {
+    /// The size of the keys that the policy covers. A volatile policy visits all keys for that.
+    pub(in crate::engine) fn evictable_bytes(&self) -> usize {
+        let of_database = |database: u8| match self.candidates(database) {
+            0 => 0,
+            count if count == self.len(database) => self.memory_in(database),
+            _ => {
+                let entries = self.databases[database].table.iter();
+                entries.filter(|it| it.deadline_ms != 0).map(|it| it.footprint()).sum()
+            }
+        };
+        self.numbers().map(of_database).sum()
+    }
+
     /// Whether the leader's victims in this database are still needed and allowed.
     #[inline]
     pub(in crate::engine) fn needs_victims(&self, database: u8) -> bool {
@@ -51,7 +67,11 @@ impl Keyspace {
     ///
     /// Usage data and table layouts differ between nodes, so the victims are the keys that follow a
     /// pseudo-random position in hash order.
-    pub(in crate::engine) fn force_evictions(&mut self, bytes_max: usize) -> usize {
+    pub(in crate::engine) fn force_evictions(
+        &mut self,
+        bytes_max: usize,
+        is_spared: IsSpared<'_>,
+    ) -> usize {
         let is_needed = |keyspace: &Self| keyspace.memory() > bytes_max;
         let Some(policy) = self.eviction_policy() else { return 0 };
         if !is_needed(self) || self.imports || !self.has_evictable_key() {
@@ -64,7 +84,7 @@ impl Keyspace {
         for (database, start) in ranges {
             let mut next = Some(start).filter(|_| self.candidates(database) > 0);
             while let Some(from) = next {
-                let (keys, end) = self.evictable_from(database, from, policy);
+                let (keys, end) = self.evictable_from(database, from, policy, is_spared);
                 for (hash, key) in keys {
                     let table = &self.databases[database].table;
                     if let Some(position) = table.position(hash, &key) {
@@ -99,6 +119,7 @@ impl Keyspace {
         database: u8,
         from: u64,
         policy: Policy,
+        is_spared: IsSpared<'_>,
     ) -> (Vec<(u64, SmallBytes)>, Option<u64>) {
         let (entries, end) = self.databases[database].table.range_of(from);
         if policy.is_volatile() && entries.volatile_len() == 0 {
@@ -107,9 +128,10 @@ impl Keyspace {
         let mut found: Vec<(u64, &[u8])> = entries
             .iter()
             .filter(|entry| !policy.is_volatile() || entry.deadline_ms != 0)
-            .map(|entry| (self.hash(entry.key), entry.key))
-            .filter(|(hash, key)| *hash >= from && !self.is_lock(database, key))
-            .filter(|(_, key)| !self.is_incoming(database, key))
+            .map(|entry| (self.hash(entry.key), entry))
+            .filter(|(hash, entry)| *hash >= from && !is_spared(*hash, entry.footprint()))
+            .map(|(hash, entry)| (hash, entry.key))
+            .filter(|(_, key)| !self.is_lock(database, key) && !self.is_incoming(database, key))
             .collect();
         found.sort_unstable();
         found.truncate(FORCED_PER_STEP);

@@ -604,7 +604,7 @@ fn a_cache_evicts_no_incoming_key_and_discards_a_copy_that_outgrows_it() {
     let target = &mut transfer.shards.b;
     expect(target, &[("SETRANGE a 2000000 x", ":")]);
     assert!(!target.keyspace.evict(0, b"b", u64::MAX));
-    assert_eq!((target.keyspace.force_evictions(0), contents(target).len()), (1, 1));
+    assert_eq!((target.keyspace.force_evictions(0, &|_, _| false), contents(target).len()), (1, 1));
     assert!(!target.keyspace.has_evictable_key());
 
     expect(&mut transfer.shards.a, &[("APPEND b x", ":"), ("SETRANGE b 2000000 x", ":")]);

@@ -66,6 +66,11 @@ impl Keyspace {
         self.memory() > self.account.limit.target
     }
 
+    /// The size below which a cache evicts for no request.
+    pub(in crate::engine) fn kept_bytes(&self) -> usize {
+        self.account.limit.bound / KEPT_SHARE
+    }
+
     /// How far a cache may exceed its bound.
     fn slack(&self) -> usize {
         self.ceiling().cache_slack(self.account.limit.bound)

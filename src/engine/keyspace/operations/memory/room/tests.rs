@@ -7,6 +7,7 @@ use crate::engine::command::demand::Demand;
 use crate::engine::command::lookup;
 use crate::engine::keyspace::Victims;
 use crate::engine::testing::{advance, apply, check, engine, run_batch, send, transaction, words};
+use crate::level::Level;
 use crate::numbers::MemberId;
 
 /// Its bound is 38.4 MiB.
@@ -58,9 +59,12 @@ fn bulk(command: &str, last: &str) -> Batch {
 fn a_transaction_of_a_quarter_of_the_cache_runs_in_its_room() {
     for (command, last) in [("SET {}", "APPEND x y"), ("HSET {} f", "DEL x")] {
         let (mut engine, request) = (full_cache("allkeys-lrm"), bulk(command, last));
+        // At this level, a request that exceeds its budget does not run again.
+        engine.set_level(Level::LOWEST);
         assert!(apply(&mut engine, &request).starts_with("-EXECABORT"));
         // The second time, it replaces its own keys.
-        for _ in 0..2 {
+        for level in [Level::LOWEST, Level::LOWEST, Level::HIGHEST] {
+            engine.set_level(level);
             assert!(run_reserved(&mut engine, &request).starts_with("*2501"), "{command}, {last}");
             assert!(engine.keyspace.reservations().is_empty() && !engine.keyspace.is_over_target());
         }
@@ -82,10 +86,18 @@ fn a_report_that_overtakes_a_request_leaves_it_its_room() {
 #[test]
 fn the_room_is_neither_for_scripts_nor_for_later_entries() {
     let mut engine = full_cache("allkeys-lru");
+    engine.set_level(Level::LOWEST);
     let reply = run_reserved(&mut engine, &bulk("SET {}", "EVAL return 0"));
     assert!(reply.starts_with("-EXECABORT"));
     let reply = run_batch(&mut engine, &bulk("HSET {} f", "DEL x"), ReplyBound::None);
     assert!(reply.starts_with("-EXECABORT"));
+}
+
+#[test]
+fn a_large_transaction_with_a_script_runs_again_in_its_room() {
+    let mut engine = full_cache("allkeys-lru");
+    assert!(run_reserved(&mut engine, &bulk("SET {}", "EVAL return 0")).starts_with("*2501"));
+    assert_eq!(engine.stats().forced_evictions, 0);
 }
 
 #[test]

@@ -1,0 +1,192 @@
+use crate::engine::Engine;
+use crate::engine::base::reply::{Protocol, ReplyBound};
+use crate::engine::command::batch::{Batch, Caller};
+use crate::engine::command::lookup;
+use crate::engine::testing::{
+    advance, apply, check, engine, relocating_hooks, run_batch, send, transaction, words,
+};
+use crate::level::Level;
+use crate::numbers::MemberId;
+use crate::sys::counting::{heap_bytes, take_transient};
+
+const MB: usize = 1 << 20;
+const OK: &str = "+OK\r\n";
+
+/// What a node of 128 MiB has for its data and a request.
+const USABLE_BYTES: usize = 80 * MB;
+
+/// With its overhead, this much data leaves less than a quarter of its size free.
+const BOUND: usize = 64 * MB;
+
+/// A cache without `maxmemory` is smaller, and has as much free as it holds.
+const DEFAULT_BOUND: usize = 38 * MB;
+
+fn setting(engine: &mut Engine, arguments: &str) {
+    check(engine, &format!("RAFT.SETTING {arguments}"), OK);
+}
+
+/// Runs `line` without any budget, and fills up with keys that have no TTL.
+fn filled(bytes: usize, settings: &str, line: &str) -> Engine {
+    let mut engine = engine();
+    assert!(!run(&mut engine, line).starts_with('-'));
+    for key in 0..(bytes - engine.keyspace.memory()) / 66_000 {
+        check(&mut engine, &format!("SETRANGE {key} 65000 x"), ":65001\r\n");
+    }
+    engine.begin_batch(MemberId(1));
+    setting(&mut engine, &format!("MEMORY {} 0", 128 * MB));
+    setting(&mut engine, &format!("SET {settings}"));
+    engine
+}
+
+/// The key `source` has a quarter of the cache's size.
+fn full_cache() -> Engine {
+    let settings = format!("maxmemory-policy allkeys-lru maxmemory {BOUND}");
+    filled(BOUND, &settings, "SETRANGE source 15999999 x")
+}
+
+/// Several commands, separated by semicolons, form a transaction.
+fn request(line: &str) -> Batch {
+    let (commands, mut batch) = (Vec::from_iter(line.split("; ").map(words)), Batch::default());
+    let [command] = &commands[..] else { return transaction(&commands) };
+    let arguments = Vec::from_iter(command[1..].iter().map(Vec::as_slice));
+    batch.push(lookup(&command[0]).unwrap(), 0, &arguments);
+    batch
+}
+
+fn run(engine: &mut Engine, line: &str) -> String {
+    apply(engine, &request(line))
+}
+
+fn script(body: &str) -> String {
+    format!("EVAL \"redis.call('INCR', 'runs') {body}\" 1 runs")
+}
+
+#[track_caller]
+fn check_costs_nothing(engine: &mut Engine, line: &str) {
+    let before = (engine.keyspace.len(0), engine.keyspace.memory());
+    let reply = run(engine, line);
+    assert!(reply.starts_with('-') && reply.contains("memory"), "{line}: {reply}");
+    assert_eq!((engine.keyspace.len(0), engine.keyspace.memory()), before, "{line}");
+}
+
+#[test]
+fn a_full_cache_makes_room_for_a_quarter_of_its_size_in_the_same_way_on_all_nodes() {
+    let copy = script("return redis.call('COPY', 'source', 'new')");
+    let pieces = "for i = 0, 159 do redis.call('SETRANGE', 'new', i * 1e5 + 99999, 'x') end";
+    for line in [
+        "SETRANGE new 15999999 x",
+        "COPY source new",
+        "INCR runs; COPY source new",
+        &copy,
+        &format!("SET other 1; {copy}; DEL other"),
+        &script(pieces),
+    ] {
+        let (mut own, mut other) = (full_cache(), full_cache());
+        let (before, _) = (heap_bytes().wrapping_sub(own.keyspace.memory()), take_transient());
+        let reply = run(&mut own, line);
+        let peak = heap_bytes().wrapping_add(take_transient()).wrapping_sub(before);
+        assert!(!reply.contains("OOM") && peak <= USABLE_BYTES, "{line}: {reply}, {peak}");
+        assert!(own.keyspace.memory() > BOUND / 3 * 2, "{line}: {}", own.keyspace.memory());
+
+        other.set_memory_hooks(relocating_hooks());
+        advance(&mut other, 0);
+        other.begin_batch(MemberId(1));
+        run_batch(&mut other, &request(line), ReplyBound::Discard);
+        other.end_batch();
+        let state =
+            |it: &Engine| (it.keyspace.len(0), it.keyspace.memory(), it.stats().forced_evictions);
+        assert_eq!(state(&own), state(&other), "{line}");
+        check(&mut own, "STRLEN new", ":16000000\r\n");
+        check(&mut own, "STRLEN source", ":16000000\r\n");
+        check(&mut own, "GET runs", if line.contains("runs") { "$1\r\n1\r\n" } else { "$-1\r\n" });
+    }
+}
+
+#[test]
+fn a_result_whose_size_shows_only_at_its_end_gets_room_too() {
+    let fill = "for i = 1, 1500 do redis.call('SADD', 'set', i .. ('x'):rep(8000)) end";
+    let settings = format!("maxmemory-policy allkeys-lru maxmemory {BOUND}");
+    let mut engine = filled(BOUND, &settings, &script(fill));
+    assert_eq!(run(&mut engine, "SUNIONSTORE union set"), ":1500\r\n");
+    assert!(engine.stats().forced_evictions > 0);
+}
+
+#[test]
+fn the_lowest_level_refuses_what_exceeds_the_first_budget() {
+    let mut engine = full_cache();
+    engine.set_level(Level::LOWEST);
+    let copy = script("return redis.call('COPY', 'source', 'new')");
+    for line in ["COPY source new", "INCR runs; COPY source new", &copy] {
+        check_costs_nothing(&mut engine, line);
+    }
+}
+
+#[test]
+fn nothing_is_evicted_for_a_request_that_cannot_get_its_room() {
+    let mut engine = full_cache();
+    let hoard = "local all = {} for i = 1, 1e9 do all[i] = i .. ('x'):rep(1e4) end";
+    for line in [
+        "SETRANGE new 40000000 x",
+        "INCR runs; SETRANGE new 40000000 x",
+        &script("redis.call('SETRANGE', 'new', 4e7, 'x')"),
+        &script(hoard),
+    ] {
+        check_costs_nothing(&mut engine, line);
+    }
+    setting(&mut engine, &format!("MEMORY {} 1 {BOUND}", 128 * MB));
+    check_costs_nothing(&mut engine, "COPY source new");
+    setting(&mut engine, &format!("MEMORY {} 0", 128 * MB));
+    setting(&mut engine, "SET maxmemory-policy volatile-lru");
+    (0..20).for_each(|key| check(&mut engine, &format!("EXPIRE {key} 100"), ":1\r\n"));
+    check_costs_nothing(&mut engine, "COPY source new");
+    check_costs_nothing(&mut engine, "INCR runs; COPY source new");
+}
+
+#[test]
+fn nothing_is_evicted_after_the_watched_keys_have_been_checked() {
+    let mut engine = full_cache();
+    assert_eq!(send(&mut engine, 1, &words("WATCH 1")), OK);
+    let (mut batch, caller) = (Batch::default(), Caller { session: 1, protocol: Protocol::Resp2 });
+    batch.push_transaction(Some(caller), lookup(b"exec").unwrap(), &request("COPY source new"), 1);
+    assert!(apply(&mut engine, &batch).starts_with("-EXECABORT"));
+    assert_eq!(engine.stats().forced_evictions, 0);
+}
+
+#[test]
+fn an_endless_script_costs_keys_only_if_little_memory_is_free_and_then_only_once() {
+    let endless = script("local s = ('x'):rep(1e5) while true do redis.call('RPUSH', 'l', s) end");
+    let mut engine = filled(DEFAULT_BOUND, "maxmemory-policy allkeys-lru", "SET k v");
+    check_costs_nothing(&mut engine, &endless);
+    let mut engine = full_cache();
+    assert!(run(&mut engine, &endless).starts_with("-OOM"));
+    assert!(engine.keyspace.memory() > BOUND / 3 * 2);
+    check_costs_nothing(&mut engine, &endless);
+}
+
+#[test]
+fn a_snapshot_does_not_keep_the_evicted_keys() {
+    let mut engine = full_cache();
+    engine.keyspace.begin_walk();
+    assert_eq!(run(&mut engine, "SETRANGE small 1000000 x"), ":1000001\r\n");
+    assert!(!engine.keyspace.is_walk_aborted());
+    assert_eq!(run(&mut engine, "COPY source new"), ":1\r\n");
+    assert!(engine.keyspace.is_walk_aborted() && engine.keyspace.displaced_bytes() < MB);
+}
+
+#[test]
+fn a_script_runs_again_if_one_of_its_reads_exceeds_the_budget() {
+    // Its table takes 9 MB.
+    let cleanup =
+        script("local n = redis.call('LCS', 'k', 'k', 'LEN') redis.call('DEL', 'k') return n");
+    for policy in ["allkeys-lru", "noeviction"] {
+        let mut engine =
+            filled(DEFAULT_BOUND, &format!("maxmemory-policy {policy}"), "SETRANGE k 1499 x");
+        engine.set_level(Level::LOWEST);
+        let reply = run(&mut engine, &cleanup);
+        assert!(reply.contains("OOM the request exceeds"), "{policy}: {reply}");
+        engine.set_level(Level::HIGHEST);
+        assert_eq!(run(&mut engine, &cleanup), ":1500\r\n", "{policy}");
+        check(&mut engine, "GET runs", "$1\r\n2\r\n");
+        assert_eq!(engine.stats().forced_evictions, 0);
+    }
+}
