@@ -37,6 +37,8 @@ pub(crate) struct ReplyRoom {
     pub(crate) bytes: usize,
     /// Whether [`Lent`] values are free. They become a cost if their keys change.
     pub(crate) may_borrow: bool,
+    /// The memory for which the reads have already waited.
+    pub(crate) granted_bytes: usize,
 }
 
 /// A growing buffer of encoded replies.
@@ -55,6 +57,8 @@ pub struct Reply {
     is_exhausted: bool,
     /// See [`Reply::attempt`]. Dropped writes then count in `lent_bytes`.
     is_attempt: bool,
+    /// The [`ReplyRoom::granted_bytes`] of the attempt.
+    granted_bytes: usize,
     /// With [`ReplyBound::FreeMemory`], the length at which the current client reaches its output
     /// limit.
     client_limit: usize,
@@ -73,6 +77,7 @@ impl Default for Reply {
             has_overflowed: false,
             is_exhausted: false,
             is_attempt: false,
+            granted_bytes: 0,
             client_limit: usize::MAX,
         }
     }
@@ -133,13 +138,14 @@ impl Reply {
     /// Precondition: the bound is [`ReplyBound::FreeMemory`].
     pub(in crate::engine) fn attempt<T>(
         &mut self,
-        ReplyRoom { bytes: bytes_max, may_borrow }: ReplyRoom,
+        ReplyRoom { bytes: bytes_max, may_borrow, granted_bytes }: ReplyRoom,
         write: impl FnOnce(&mut Self) -> T,
     ) -> Result<T, usize> {
         let Self { limit, client_limit, lent_bytes, .. } = *self;
         let (len, lent) = (self.buffer.len(), self.lent.len());
         self.client_limit = len.saturating_add(bytes_max);
         (self.limit, self.is_attempt) = (limit.min(self.client_limit).max(1), true);
+        self.granted_bytes = granted_bytes;
         let result = write(self);
         (self.limit, self.client_limit) = (self.limit.max(limit), client_limit);
         self.is_attempt = false;
@@ -176,6 +182,16 @@ impl Reply {
     pub(crate) fn begin_client(&mut self, bytes_max: usize) {
         self.is_exhausted = false;
         self.client_limit = self.buffer.len().saturating_add(bytes_max);
+    }
+
+    /// Fails the [attempt](Self::attempt) as if its reply had this size, so that the read waits for
+    /// the memory. Returns false if it cannot wait, or has already waited for that much.
+    pub(in crate::engine) fn postpone(&mut self, bytes: usize) -> bool {
+        let can_wait = self.is_attempt && bytes > self.granted_bytes;
+        if can_wait {
+            (self.is_exhausted, self.lent_bytes) = (true, self.lent_bytes + bytes);
+        }
+        can_wait
     }
 
     /// Whether the replies to the current client have reached their limit.
@@ -641,7 +657,7 @@ mod tests {
             (0..99).for_each(|_| reply.bulk(&[0; 1000]));
             reply.has_overflowed()
         };
-        let room = |bytes| ReplyRoom { bytes, may_borrow: true };
+        let room = |bytes| ReplyRoom { bytes, may_borrow: true, granted_bytes: 0 };
         assert_eq!(reply.attempt(room(5000), write), Err(100_900));
         assert!(reply.written() == 5 && reply.buffer.capacity() < 10_000);
         assert_eq!(reply.attempt(room(100_900), write), Ok(false));

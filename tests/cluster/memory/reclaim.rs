@@ -5,12 +5,14 @@ use crate::cluster::{Cluster, Layout, on_both_layouts};
 use crate::memory::client_memory::{queue, start};
 use crate::permit;
 use crate::process::peak_anonymous_memory;
+use crate::wait::{self, LONG};
 
 on_both_layouts!(
     clients_return_what_they_have_borrowed,
     fragmented_pages_are_emptied,
     one_request_gets_the_memory_that_clients_have_borrowed,
     one_request_gets_the_memory_of_fragmented_pages,
+    a_read_waits_for_defragmentation_without_pausing_the_node,
 );
 
 /// Appends commands that create 300 MB, and sends all in one pipeline.
@@ -100,4 +102,22 @@ fn one_request_gets_the_memory_of_fragmented_pages(layout: Layout) {
         assert!(peak < 244, "{peak} MB: {large}");
         check_survivors(&mut client);
     }
+}
+
+fn a_read_waits_for_defragmentation_without_pausing_the_node(layout: Layout) {
+    let _permit = permit::heavy();
+    let (cluster, mut client, mut commands) = fill(layout);
+    commands.push("SETRANGE text 5499 x".into());
+    client.pipeline(&commands).unwrap();
+    // The reads of a client that has been sending pipelines cannot be parked.
+    let mut reader = cluster.client(0);
+    assert_eq!(reader.call("GETRANGE text -1 -1"), Value::bulk("x"));
+    assert_eq!(client.number::<u64>("active_defrag_hits"), 0);
+    assert_eq!(reader.call("LCS text text LEN"), Value::Integer(5500));
+    // This counts only the sweeps that run between commands.
+    let has_swept = || cluster[0].number::<u64>("total_active_defrag_time") > 0;
+    wait::until_true("a sweep in the background", LONG, has_swept);
+    let peak = peak_anonymous_memory(cluster[0].pid()) >> 20;
+    assert!(peak < 244, "{peak} MB");
+    check_survivors(&mut client);
 }

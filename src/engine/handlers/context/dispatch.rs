@@ -230,8 +230,8 @@ impl Context<'_> {
         if traits.is_heavy || self.request.work.scope == Scope::Transaction {
             self.admit(command)?;
         }
-        if traits.may_allocate {
-            self.reclaim_for(command);
+        if traits.may_allocate && !self.reclaim_for(command) {
+            return Ok(());
         }
         match spec.handler {
             Handler::Engine(run) => run(self, arguments),

@@ -10,7 +10,7 @@
 //!
 //! Evicted keys leave holes that values of another size cannot use. While a cache needs that
 //! memory, a sweep is *urgent*: it overrides the configured effort, and slows down the writers
-//! rather than let the cache shrink.
+//! rather than let the cache shrink. So is a sweep for which a parked read waits.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -153,14 +153,19 @@ impl Defragmenter {
         if self.trimmer.should_purge(sizes, now_ms) {
             shared.raft.memory_returns.fetch_add(1, Relaxed);
         }
-        if !settings.is_enabled {
+        // A reply is copied as it grows, and keeps a margin.
+        let wanted = 3 * shared.net.pressure.parked_bytes.load(Relaxed) as u64;
+        let is_awaited = wanted > 0 && shared.ledger.stage_with(wanted) >= Stage::Short;
+        if !settings.is_enabled && !is_awaited {
             return self.end_sweep(shared, now_ms);
         }
         // Pages may be partly untouched, so the survey can promise more than is resident.
         let excess = resident.saturating_sub(data);
-        let is_needed = keyspace.can_make_room()
-            && (shared.ledger.stage_with(keyspace.reservations().bytes() as u64) >= Stage::Tight
-                || shared.net.pressure.displacing_bytes.load(Relaxed) > 0);
+        let is_needed = is_awaited
+            || keyspace.can_make_room()
+                && (shared.ledger.stage_with(keyspace.reservations().bytes() as u64)
+                    >= Stage::Tight
+                    || shared.net.pressure.displacing_bytes.load(Relaxed) > 0);
         if self.sweep.is_none()
             && !is_needed
             && (data == 0 || effort(settings, excess, data).is_none())

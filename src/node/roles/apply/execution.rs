@@ -9,6 +9,7 @@
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
 
+use super::reclaim;
 use super::reply_pacer::{READ_BOUND, REPLY_BOUND};
 use crate::base::limits::{CLIENT_OUTPUT_SOFT_BYTES, CLIENT_SLICE_NANOS, SHORT_REPLY_BYTES};
 use crate::base::random::Random;
@@ -150,7 +151,7 @@ impl<'a> Execution<'a> {
     ) -> usize {
         let (buffer_bytes, pressure) = (self.begin_part(&shared.ledger), &shared.net.pressure);
         let output_bytes = pressure.output_bytes() + pressure.granted_bytes.load(Relaxed);
-        let (free_bytes, mut forced_bytes) = (SMALL_OUTPUT_BYTES.saturating_sub(output_bytes), 0);
+        let (free_bytes, mut forced_bytes) = (self.unparked_bytes(pending, output_bytes), 0);
         let bytes_max = pending.reply_bytes_max;
         let bytes_max = if bytes_max == 0 { usize::MAX } else { bytes_max };
         let mut timed = self.engine.timed_nanos();
@@ -214,6 +215,16 @@ impl<'a> Execution<'a> {
             self.engine.end_client();
         }
         forced_bytes
+    }
+
+    /// The size of the replies from which reads may be parked, given the output that is pending.
+    #[inline]
+    fn unparked_bytes(&self, pending: &Pending, output_bytes: usize) -> usize {
+        // Any of these reads could otherwise pause the node for a defragmentation.
+        let may_pause = pending.may_be_slow
+            && pending.parking.is_some()
+            && reclaim::has_unused(&self.engine.keyspace);
+        if may_pause { 0 } else { SMALL_OUTPUT_BYTES.saturating_sub(output_bytes) }
     }
 
     /// Takes what a step has left for the slow log and the ACL log.
@@ -290,12 +301,13 @@ impl<'a> Execution<'a> {
         let mut grants = pending.parking.iter().flat_map(|it| &it.grants).map(|it| it.content);
         // A grant is for the client's first replies.
         let is_own = |client| client == step.connection && !self.owed.contains_key(&client);
-        let room = match grants.find(|it| is_own(it.0)) {
-            Some((_, Grant::Reserved(bytes))) => Some(limit.max(2 * bytes)),
+        let granted = match grants.find(|it| is_own(it.0)) {
+            Some((_, Grant::Reserved(bytes))) => Some(bytes),
             Some((_, Grant::Final)) => None,
-            None => Some(limit),
+            None => Some(0),
         };
-        let room = room.map(|bytes| ReplyRoom { bytes, may_borrow });
+        let room =
+            granted.map(|it| ReplyRoom { bytes: limit.max(2 * it), may_borrow, granted_bytes: it });
         let bound = self.reply.swap_bound(READ_BOUND);
         let left = self.read(pending, &Step { may_stay: true, ..*step }, reads, read_random, room);
         self.reply.swap_bound(bound);

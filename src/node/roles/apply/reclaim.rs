@@ -3,7 +3,8 @@
 //!
 //! The bound on the data is replicated, so it cannot depend on any of these. They are normally
 //! reclaimed in the background, which a large request or a pipeline of large values would outrun.
-//! During the pause, the other roles of the core keep running.
+//! During the pause, the other roles of the core keep running. A read is parked instead if it can
+//! be, and the [defragmenter](super::defragmenter) makes its room between other commands.
 //!
 //! Data can move only between commands, so a command that may allocate a lot announces an estimate
 //! first, and a script announces its Lua memory as it grows.
@@ -72,6 +73,11 @@ fn should_reclaim(keyspace: &Keyspace, bytes: usize) -> bool {
             && RECLAIMER.with_borrow_mut(|it| it.new_unused_bytes(keyspace)) > pools.step()
     })
     .unwrap_or(false)
+}
+
+/// Whether [`should_reclaim`] is true for some size.
+pub(super) fn has_unused(keyspace: &Keyspace) -> bool {
+    should_reclaim(keyspace, usize::MAX)
 }
 
 /// Call regularly, so that new fragmentation is not mistaken for some that has gone since.

@@ -92,24 +92,24 @@ impl Context<'_> {
     }
 
     /// Precedes a command that may allocate a lot. Once it runs, the data can no longer be moved.
+    /// Returns false if it must not run, because it is parked.
     #[inline(always)]
-    pub(super) fn reclaim_for(&mut self, command: &Command<'_>) {
-        if self.local.memory.held_bytes < self.local.memory.recheck_below {
-            self.check_and_reclaim_for(command);
-        }
+    pub(super) fn reclaim_for(&mut self, command: &Command<'_>) -> bool {
+        self.local.memory.held_bytes >= self.local.memory.recheck_below
+            || self.check_and_reclaim_for(command)
     }
 
     #[inline(never)]
-    fn check_and_reclaim_for(&mut self, command: &Command<'_>) {
+    fn check_and_reclaim_for(&mut self, command: &Command<'_>) -> bool {
         let budget = self.room_bytes();
         // A later command may have a larger budget than this one.
         let any_budget = budget.max(headroom(self.keyspace));
         let memory = &mut *self.local.memory;
         if (memory.hooks.should_reclaim)(self.keyspace, any_budget) {
-            self.reclaim(self.most_allocated_by(command).min(budget));
-        } else {
-            memory.recheck_below = memory.held_bytes.saturating_sub(HOOKED_BYTES_MIN);
+            return self.reclaim_or_park(self.most_allocated_by(command).min(budget));
         }
+        memory.recheck_below = memory.held_bytes.saturating_sub(HOOKED_BYTES_MIN);
+        true
     }
 
     /// An estimate. It has no side effects, since only some nodes ask for it.
@@ -131,6 +131,18 @@ impl Context<'_> {
         let steps = cost(command.id).due_before(self, arguments);
         debug_assert_eq!(self.request.work.spent(), spent);
         input.saturating_mul(AMPLIFICATION).saturating_add(bytes_of_steps(steps))
+    }
+
+    /// Returns false if the command is a read that can wait while the node reclaims these bytes in
+    /// the background. It must then return at once, and runs again later.
+    fn reclaim_or_park(&mut self, bytes: usize) -> bool {
+        let is_short = (self.local.memory.hooks.should_reclaim)(self.keyspace, bytes);
+        // A parked read waits until its reply would fit twice.
+        let is_parked = is_short && self.reply.postpone(bytes / 2);
+        if !is_parked {
+            self.reclaim(bytes);
+        }
+        !is_parked
     }
 
     fn reclaim(&mut self, bytes: usize) {

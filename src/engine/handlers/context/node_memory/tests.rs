@@ -3,7 +3,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use super::MemoryHooks;
 use crate::base::random::Random;
 use crate::engine::Engine;
-use crate::engine::base::reply::{Protocol, Reply};
+use crate::engine::base::reply::{Protocol, Reply, ReplyBound, ReplyRoom};
 use crate::engine::command::batch::Batch;
 use crate::engine::command::lookup;
 use crate::engine::command::prefetch::Prefetched;
@@ -98,6 +98,30 @@ fn a_node_reclaims_for_what_a_command_may_take_and_not_for_its_whole_budget() {
         wrong.extend((!is_right).then(|| format!("{line:.60} takes {taken}, asks for {asked}")));
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+fn a_read_that_can_wait_is_parked_once_instead_of_reclaiming() {
+    static CALLS: AtomicUsize = AtomicUsize::new(0);
+    let reclaim = |_: &mut _, _| _ = CALLS.fetch_add(1, Relaxed);
+    let should_reclaim = |_: &_, bytes| bytes > 4 << 20;
+    let mut engine = node(MemoryHooks { reclaim, should_reclaim, ..<_>::default() });
+    check(&mut engine, "SETRANGE short 9 x", ":10\r\n");
+    check(&mut engine, "SETRANGE long 1099 x", ":1100\r\n");
+    let mut read = |key: &[u8], granted_bytes| {
+        let (mut batch, mut reply) = (Batch::default(), Reply::default());
+        batch.push(lookup(b"lcs").unwrap(), 0, &[key, key, b"IDX"]);
+        reply.set_bound(ReplyBound::FreeMemory(|_| true));
+        let room = ReplyRoom { bytes: 64 << 20, may_borrow: true, granted_bytes };
+        let (mut reads, limits) = (Prefetched::new(batch.commands()), (Quota::of(1), room));
+        let ran = engine.try_reads(&mut reads, limits, &mut reply, START_MS, &mut Random::new(1));
+        assert_eq!(ran.is_ok(), reply.buffer.starts_with(b"*4"));
+        ran.err()
+    };
+    assert_eq!(read(b"short", 0), None);
+    let bytes = read(b"long", 0).expect("it is parked");
+    assert_eq!(CALLS.load(Relaxed), 0);
+    assert_eq!((read(b"long", bytes), CALLS.load(Relaxed)), (None, 1));
 }
 
 #[test]
