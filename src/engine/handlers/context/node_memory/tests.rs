@@ -107,7 +107,8 @@ fn a_read_that_can_wait_is_parked_once_instead_of_reclaiming() {
     let should_reclaim = |_: &_, bytes| bytes > 4 << 20;
     let mut engine = node(MemoryHooks { reclaim, should_reclaim, ..<_>::default() });
     check(&mut engine, "SETRANGE short 9 x", ":10\r\n");
-    check(&mut engine, "SETRANGE long 1099 x", ":1100\r\n");
+    check(&mut engine, "SETRANGE long 1199 x", ":1200\r\n");
+    engine.recheck_memory();
     let mut read = |key: &[u8], granted_bytes| {
         let (mut batch, mut reply) = (Batch::default(), Reply::default());
         batch.push(lookup(b"lcs").unwrap(), 0, &[key, key, b"IDX"]);
