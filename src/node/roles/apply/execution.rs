@@ -297,7 +297,15 @@ impl<'a> Execution<'a> {
             self.reply.buffer.len() + shared.net.pressure.undelivered_bytes.load(Relaxed);
         let ungranted =
             if in_flight < UNGRANTED_BYTES_MAX { FREE_BYTES } else { SHORT_REPLY_BYTES };
-        let (limit, may_borrow) = (usage.room().max(ungranted), usage.used <= usage.ceiling());
+        let pressure = &shared.net.pressure;
+        let output_bytes = pressure.output_bytes() + pressure.granted_bytes.load(Relaxed);
+        // Without other output, a read is parked only if the node really lacks the memory.
+        let limit = match pending.reply_bytes_max {
+            _ if self.reply.written() + output_bytes >= SMALL_OUTPUT_BYTES => usage.room(),
+            0 => usize::MAX,
+            bytes_max => bytes_max,
+        };
+        let (limit, may_borrow) = (limit.max(ungranted), usage.used <= usage.ceiling());
         let mut grants = pending.parking.iter().flat_map(|it| &it.grants).map(|it| it.content);
         // A grant is for the client's first replies.
         let is_own = |client| client == step.connection && !self.owed.contains_key(&client);
