@@ -71,7 +71,7 @@ impl Retry {
         retry
     }
 
-    /// Nothing is evicted if the request `has_watched` keys: they were checked before its first run.
+    /// Nothing is evicted if the request `has_watched` keys, which were checked before it ran.
     pub(crate) fn of_commands<'a>(
         keyspace: &Keyspace,
         commands: impl Iterator<Item = Command<'a>>,
