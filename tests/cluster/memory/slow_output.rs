@@ -1,4 +1,4 @@
-//! Output that does not fit makes its cause wait: the reader of a reply, or a publisher.
+//! Output that does not fit makes its cause wait: the reader of a reply, a producer or a publisher.
 
 use std::io::{self, Read};
 use std::sync::Arc;
@@ -16,6 +16,7 @@ use crate::wait::{self, LONG};
 
 on_both_layouts!(
     only_the_slow_readers_wait,
+    slow_readers_of_transactions_hold_up_only_their_kind,
     a_burst_reaches_every_subscriber,
     a_publisher_waits_for_subscribers_that_read,
     a_producer_waits_for_the_workers_that_it_wakes,
@@ -109,6 +110,81 @@ fn only_the_slow_readers_wait(layout: Layout) {
     });
     assert_eq!((evicted(&cluster), number(&mut other, "mem_parked_replies")), (0, 0));
     assert_eq!(other.number::<u64>("total_error_replies"), 0);
+}
+
+/// Stores a list of 1 MB. Returns a transaction that reads it and counts in `runs`, and its reply.
+fn large_transaction(admin: &mut Client) -> (Vec<u8>, Vec<u8>) {
+    let list = vec![&[b'e'; 1000][..]; 1000];
+    admin.call_argv(&[&[&b"RPUSH"[..], b"list"], &list[..]].concat());
+    let request = ["MULTI", "LRANGE list 0 -1", "LPUSH runs x", "EXEC"].map(encode_line).concat();
+    (request, [b"+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n", &encode(&list)[..]].concat())
+}
+
+/// The replies take twice the free memory. If the node paused instead, it would answer the other
+/// client only after disconnecting some readers.
+fn slow_readers_of_transactions_hold_up_only_their_kind(layout: Layout) {
+    const READERS: usize = 100;
+    let _permit = permit::heavy();
+    let cluster = start_full(layout);
+    let mut other = cluster.client(0);
+    let (request, reply) = &large_transaction(&mut other);
+    let run = |client: &mut Client, is_slow: &dyn Fn() -> bool| {
+        expect(client, reply, is_slow).unwrap();
+        assert!(matches!(client.receive().unwrap(), Value::Integer(_)));
+    };
+    let mut readers = [(); READERS].map(|()| connect(&cluster, "PING"));
+    for reader in &mut readers {
+        reader.send(request).unwrap();
+        run(reader, &|| false);
+    }
+    other.call("DEL runs");
+    let slow = Arc::new(());
+    thread::scope(|scope| {
+        for mut reader in readers {
+            let slow = Arc::downgrade(&slow);
+            reader.send(request).unwrap();
+            scope.spawn(move || run(&mut reader, &|| slow.strong_count() > 0));
+        }
+        // A pause of this length would end in disconnects.
+        let began = Instant::now();
+        while began.elapsed() < Duration::from_secs(4) {
+            assert_eq!(other.call("SET k v"), Value::ok());
+            assert_eq!(other.call("GET k"), Value::bulk("v"));
+            let script = [&b"EVAL"[..], b"return redis.call('GETDEL', 'k')", b"0"];
+            assert_eq!(cluster.client(0).call_argv(&script), Value::bulk("v"));
+            wait::rest(Duration::from_millis(50));
+        }
+        assert_ne!(other.call("LLEN runs"), Value::Integer(READERS as i64));
+        drop(slow);
+    });
+    assert_eq!(other.call("LLEN runs"), Value::Integer(READERS as i64));
+    assert_eq!(evicted(&cluster), 0);
+}
+
+/// Nothing is known about new connections, and those of a pool have had only small replies. That is
+/// checked by order: the node answers while transactions wait, and has disconnected nobody for it.
+#[test]
+fn slow_readers_of_their_first_large_transaction_do_not_pause_the_node() {
+    const READERS: usize = 100;
+    let _permit = permit::heavy();
+    for first in ["PING", "LPOP none"] {
+        let cluster = start_full(Layout::Split);
+        let mut other = cluster.client(0);
+        let (request, reply) = &large_transaction(&mut other);
+        let (readers, slow) = ([(); READERS].map(|()| connect(&cluster, first)), Arc::new(()));
+        thread::scope(|scope| {
+            for mut reader in readers {
+                let slow = Arc::downgrade(&slow);
+                reader.send(request).unwrap();
+                scope.spawn(move || expect(&reader, reply, || slow.strong_count() > 0).unwrap());
+                assert_eq!(other.call("SET k v"), Value::ok());
+            }
+            assert_ne!(other.call("LLEN runs"), Value::Integer(READERS as i64));
+            drop(slow);
+        });
+        assert_eq!(other.call("LLEN runs"), Value::Integer(READERS as i64));
+        assert_eq!(evicted(&cluster), 0);
+    }
 }
 
 #[test]

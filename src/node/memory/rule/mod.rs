@@ -6,8 +6,8 @@
 //! - **The share** is for modest demands, so that they need not wait for other clients' sockets.
 //! - **The turn** lets one client at a time finish, however large its demand is. So half-read
 //!   requests cannot deadlock, and nobody starves.
-//! - **Committed output** follows from entries that are already in the log, so only the whole node
-//!   could wait for it. That happens at the *ceiling*.
+//! - **The output of writes** cannot wait once they are in the log. So they are held at the
+//!   *ceiling*. If their output is larger than expected, the whole node pauses one step above it.
 
 #[cfg(test)]
 mod tests;
@@ -45,7 +45,9 @@ pub(crate) struct Usage {
 pub(crate) enum Demand {
     /// For input, a reply or a merge. Only its own client would wait.
     Client(Ask),
-    /// For a broadcast or the reply to a write. `backlog` is the unsent output of that kind.
+    /// For the output that a write may cause. `backlog` is the unsent output of that kind.
+    Write { bytes: usize, backlog: usize },
+    /// The same for a write that is already in the log. The whole node would wait.
     Committed { bytes: usize, backlog: usize },
     /// The node's own demand: to stay within its limit.
     Node(Holders),
@@ -133,12 +135,13 @@ pub(crate) enum Remedy {
 pub(crate) fn decide(usage: &Usage, demand: Demand) -> Decision {
     match demand {
         Demand::Client(ask) => usage.source_for(ask).map_or(Decision::Wait, Decision::Grant),
-        Demand::Committed { bytes, backlog }
-            if usage.used + bytes > usage.ceiling() && backlog > usage.backlog_min() =>
-        {
-            Decision::Wait
+        Demand::Write { bytes, backlog } => usage.admit_output(bytes, backlog, usage.ceiling()),
+        Demand::Committed { bytes, backlog } => {
+            // A fast client's modest demand must still fit.
+            let left = usage.modest_bytes().max(2 * usage.pools.step() as usize);
+            let above = usage.pools.shed_above() as usize - left;
+            usage.admit_output(bytes, backlog, usage.ceiling().max(above))
         }
-        Demand::Committed { .. } => Decision::Grant(Source::FreeMemory),
         Demand::Node(holders) => {
             usage.remedy_for(holders).map_or(Decision::Grant(Source::FreeMemory), Decision::Free)
         }
@@ -187,6 +190,14 @@ impl Usage {
 
     pub(crate) fn modest_bytes(&self) -> usize {
         (self.pools.limit() as usize / MODEST_SHARE).min(self.share() / 6)
+    }
+
+    #[inline]
+    fn admit_output(&self, bytes: usize, backlog: usize, used_max: usize) -> Decision {
+        match self.used + bytes > used_max && backlog > self.backlog_min() {
+            true => Decision::Wait,
+            false => Decision::Grant(Source::FreeMemory),
+        }
     }
 
     fn source_for(&self, Ask { bytes, held, working, pace, turn }: Ask) -> Option<Source> {

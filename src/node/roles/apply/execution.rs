@@ -33,7 +33,7 @@ use crate::numbers::{Millis, Stream};
 /// itself, and does not keep the replies to other clients alive.
 const PART_BUFFER_BYTES: usize = 512 << 10;
 
-/// A step with fewer bytes of replies never makes the apply role wait.
+/// A step with fewer bytes of replies never makes anyone wait.
 const UNPACED_BYTES: usize = 4 << 10;
 
 /// The bound on the replies that are in flight without a grant, while there is no room.
@@ -204,7 +204,10 @@ impl<'a> Execution<'a> {
                 self.segments.last_mut().expect("invariant: it was just added").steps -= 1;
             }
             if bytes > UNPACED_BYTES {
-                forced_bytes += if may_park(pending, steps.len()) { 0 } else { bytes };
+                if !may_park(pending, steps.len()) {
+                    forced_bytes += bytes;
+                    self.segments.last_mut().expect("invariant: it was added").is_forced = true;
+                }
                 if self.reply.buffer.len() > buffer_bytes {
                     break;
                 }

@@ -16,7 +16,7 @@
 //! - `hotkeys` gathers the counts of all nodes for HOTKEYS GET.
 //! - `defragmenter` keeps the resident memory close to the size of the data.
 //! - `reclaim` pauses an entry until there is memory for it.
-//! - `reply_pacer` pauses a pass until there is memory for the replies to its writes.
+//! - `reply_pacer` pauses a pass whose replies are unexpectedly large, rather than drop them.
 //! - `memory_gate` holds back the entries that the node cannot afford.
 //! - `dry_run` tries entries in a forked process before a recovery.
 //! - `outbox` is how all of them reach the other roles.

@@ -1,13 +1,13 @@
-//! Pauses the apply role if replies that cannot be put off would exhaust the node's memory.
+//! The last resort for replies that are larger than the net role's gate has expected.
 //!
-//! A read that does not fit is parked. But a write is already in the log, so it can be neither
-//! refused nor reordered, and nor can its client's earlier reads. A pass is therefore answered in
-//! parts, and each part with such replies asks the [rule](crate::node::memory::rule) first. So do
-//! the entries after those that have unblocked clients. During a pause, the other roles of the core
-//! keep running.
+//! The gate holds a write while there is no memory for its likely reply, but only running it shows
+//! the real size. Many clients whose replies were small may all get large ones at once, or writes
+//! from other nodes may unblock them. Those writes are in the log, so the choice is between
+//! dropping their replies, exceeding the limit, and pausing.
 //!
-//! Without the pause, a burst of large pops would cost fast clients their connections and their
-//! jobs.
+//! A pass is therefore answered in parts, and each part with replies that cannot be parked asks the
+//! [rule](crate::node::memory::rule) first. So do the entries after those that have unblocked
+//! clients. During a pause, the other roles of the core keep running.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread;

@@ -226,6 +226,7 @@ impl NetRole {
         if self.pool.is_check_due(&self.env) {
             self.memory().check(ring);
             self.sealing = Sealing::now(&self.env);
+            self.gate.output.update(ring, &self.clients, (&self.pass, &self.waits), &self.env);
         } else if self.pool.window.bytes().is_some() {
             // Clients or the apply role may be waiting for what has just been freed.
             self.memory().update_charge(ring);

@@ -18,6 +18,7 @@ use crate::node::shared::status::state::NodeState;
 
 use super::client::plain::Numbering;
 use super::client::waits::Hold;
+use super::client::write_replies::Expected;
 use super::upstream::protocol::Mode;
 
 use super::*;
@@ -311,5 +312,41 @@ fn a_kill_waits_for_a_young_batch_but_not_for_a_series_of_short_ones() {
         fixture.role.resume_due(&mut fixture.ring);
         let output = fixture.ring.output(fixture.connection).unwrap();
         assert_eq!(output.starts_with(b"-NOTBUSY"), is_answered);
+    }
+}
+
+/// A node of 256 MiB that has no memory left for clients.
+fn full_node() -> Fixture {
+    Fixture::with_ledger(Settings::default(), Ledger::with_gauge(256 << 20, || 239 << 20))
+}
+
+/// Sends `request` on a new connection, and returns what holds it.
+fn cause_of_hold(fixture: &mut Fixture, expected: Expected, request: &[u8]) -> Option<Cause> {
+    let (socket, _peer) = std::os::unix::net::UnixStream::pair().unwrap();
+    let Fixture { role, ring, .. } = fixture;
+    role.adopt(ring, socket.into(), ListenerKind::Data);
+    let client = role.clients.iter_mut().last().unwrap();
+    client.window.writes.expected = expected;
+    let connection = client.connection;
+    role.on_received(ring, connection, request);
+    match role.clients.get(connection).unwrap().hold() {
+        Hold::Queued(cause) => Some(*cause),
+        _ => None,
+    }
+}
+
+#[test]
+fn a_burst_of_unknown_replies_takes_several_passes_and_does_not_hold_small_ones() {
+    let mut fixture = full_node();
+    let mut pop = |expected| cause_of_hold(&mut fixture, expected, b"LPOP jobs\r\n");
+    let held = (0..10).filter_map(|_| pop(Expected::default())).count();
+    assert_eq!((held, pop(Expected::Small)), (7, None));
+    for left in [4, 1, 0] {
+        submitted(&mut fixture).iter().for_each(|pass| fixture.role.pass.on_answered(pass));
+        fixture.role.resume_queue(&mut fixture.ring, Cause::UnknownReply);
+        assert_eq!(fixture.role.waits.of(Cause::UnknownReply).len(), left);
+        let NetRole { gate, clients, pass, waits, env, .. } = &mut fixture.role;
+        gate.output.update(&fixture.ring, clients, (pass, waits), env);
+        assert_eq!(env.shared.net.pressure.paused_bytes.load(Relaxed), 0, "nobody is to blame");
     }
 }

@@ -16,13 +16,17 @@ pub(crate) struct ClientPressure {
     pub(crate) undelivered_bytes: Arc<AtomicUsize>,
     /// The output in their rings. What several clients share counts once.
     pub(crate) unsent_bytes: AtomicUsize,
+    /// The parts of that which are large replies to writes, and push messages. They are upper
+    /// bounds, and exact only while memory is tight.
+    pub(crate) unread_reply_bytes: Arc<AtomicUsize>,
+    pub(crate) unread_push_bytes: Arc<AtomicUsize>,
     /// The replies that parked reads need, and those that resubmitted reads have been granted.
     pub(crate) parked_bytes: Arc<AtomicUsize>,
     pub(crate) granted_bytes: Arc<AtomicUsize>,
     /// What the first waiting client of each net role needs.
     pub(crate) claimed_bytes: Arc<AtomicUsize>,
     pub(crate) share_bytes: Arc<AtomicUsize>,
-    /// The committed output for which roles have paused.
+    /// The output for which roles have paused, or hold writes.
     pub(crate) paused_bytes: Arc<AtomicUsize>,
     /// What clients hold and will free without a further grant, as of the last surveys.
     pub(crate) draining_bytes: Arc<AtomicUsize>,

@@ -63,6 +63,8 @@ pub(crate) struct Pending {
     pub(crate) bytes: usize,
     /// The part of `bytes` that is writes, other than evictions.
     pub(crate) write_bytes: usize,
+    /// What the net role has reserved for the replies to its writes.
+    pub(crate) expected_reply_bytes: usize,
     /// The most reply bytes that one client can get from this pass; 0 for no limit. It is the hard
     /// output buffer limit, beyond which the client is disconnected anyway.
     pub(crate) reply_bytes_max: usize,
@@ -134,6 +136,7 @@ impl Pending {
         self.returned.clear();
         self.session_events.clear();
         self.is_independent = false;
+        self.expected_reply_bytes = 0;
         (self.may_be_slow, self.is_monitored) = (false, false);
         (self.evicts, self.compresses) = (false, false);
         self.imports = false;
@@ -303,6 +306,8 @@ pub(crate) struct Segment {
     /// The client is blocked on its last command, which has no reply yet and is not counted in
     /// `steps`.
     pub(crate) waits: bool,
+    /// It has large replies that could not have been parked.
+    pub(crate) is_forced: bool,
 }
 
 impl Segment {
@@ -317,7 +322,7 @@ impl Segment {
                 last.cut |= cut;
                 last.waits |= waits;
             }
-            _ => segments.push(Self { connection, steps, len, cut, waits }),
+            _ => segments.push(Self { connection, steps, len, cut, waits, is_forced: false }),
         }
     }
 }

@@ -49,6 +49,8 @@ pub(crate) struct Transaction {
     /// Whether a command may change data. Scripts that declare themselves read-only do not,
     /// although they go through the log.
     pub(crate) may_change: bool,
+    /// Whether a reply can be arbitrarily large.
+    pub(crate) gives_data: bool,
     /// The slot of the queued commands. Only a shard keeps track of it.
     pub(crate) route: Route,
     /// The kinds of queued commands that may be slow, for the net role's time slices.
@@ -121,6 +123,7 @@ impl Transaction {
             count: 0,
             writes: false,
             may_change: false,
+            gives_data: false,
             route: Route::NoKeys,
             slow_kinds: 0,
             asides: Vec::new(),
@@ -195,6 +198,7 @@ impl Transaction {
             return Err(CommandError::text("ERR transaction is too large"));
         }
         let spec = spec(id);
+        self.gives_data |= spec.gives_data();
         match spec.handler {
             Handler::Node(NodeCommand::Config) if changes_cluster(argv) => {
                 // Cluster-wide settings must change in order with the data commands, so they go

@@ -11,6 +11,7 @@ pub(super) mod redirects;
 pub(super) mod time_slice;
 pub(super) mod verdict;
 pub(super) mod waits;
+pub(super) mod write_replies;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;

@@ -26,6 +26,7 @@ use super::Client;
 use super::time_slice::TimeSlice;
 use super::verdict::Request;
 use super::waits::Reason;
+use super::write_replies::WriteReplies;
 
 /// A write behind an FCALL that runs as a read waits for a round trip. After that has happened, the
 /// client's calls are logged for this many rounds.
@@ -71,6 +72,7 @@ pub(crate) struct PipelineWindow {
     logged_function_rounds: u8,
     pub(crate) slice: TimeSlice,
     pub(crate) mix: Mix,
+    pub(crate) writes: WriteReplies,
 }
 
 /// Tracks whether a client pipelines writes after reads. Answering such reads ahead of the rest
@@ -184,6 +186,7 @@ impl PipelineWindow {
         self.deferrable_pass = Ticket::default();
         self.answered = sent;
         self.mix.end_round();
+        self.writes.end_round();
         if self.slice.has_requests() {
             self.slice.end_round();
             self.has_function_read = false;

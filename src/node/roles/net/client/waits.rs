@@ -90,6 +90,14 @@ pub(crate) enum Cause {
     Eviction,
     /// The next command may publish, and other shards have yet to get the earlier messages.
     Messages,
+    /// The next command is a write, and there may be no memory for its reply.
+    UnknownReply,
+    /// The same, for a client whose last replies to writes were large.
+    LargeReply,
+    /// The next command publishes, and unread messages fill the memory.
+    Subscribers,
+    /// The next command may give blocked clients large elements, and unread ones fill the memory.
+    Workers,
     /// The cache is evicting for the rest of its request.
     UploadRoom,
     /// The cache is evicting so that its complete request can run.
@@ -163,6 +171,10 @@ impl Cause {
         Self::Redirect,
         Self::Eviction,
         Self::Messages,
+        Self::UnknownReply,
+        Self::Subscribers,
+        Self::Workers,
+        Self::LargeReply,
         Self::UploadRoom,
         Self::Room,
         Self::RoomTurn,
@@ -185,6 +197,9 @@ impl Cause {
             Self::Redirect => (TurnStart, Pace::Idle, Timeout::Fixed(QUIET_MS)),
             Self::Eviction => (AfterMessages, Pace::EveryPass, Timeout::None),
             Self::Messages => (AfterMessages, Pace::EveryTick, Timeout::None),
+            Self::UnknownReply | Self::LargeReply | Self::Subscribers | Self::Workers => {
+                (AfterMessages, Pace::EveryTick, Timeout::None)
+            }
             Self::UploadRoom => (AfterMessages, Pace::EveryTick, Timeout::Fixed(TICK_MS)),
             Self::Room | Self::RoomTurn => (AfterMessages, Pace::EveryTick, Timeout::None),
             Self::Credit => (AfterMessages, Pace::EveryTick, Timeout::None),

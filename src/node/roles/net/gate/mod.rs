@@ -6,6 +6,7 @@
 pub(super) mod admission;
 mod forwarded;
 mod outage;
+pub(super) mod output;
 pub(super) mod pause;
 mod publishers;
 mod script_reads;
@@ -20,6 +21,7 @@ use crate::node::shared::session::{ReplyMode, Transaction, changes_users, is_nev
 use crate::node::shared::status::long_script::STALLED;
 
 use self::outage::Outage;
+use self::output::Output;
 use self::pause::ClientPause;
 use self::publishers::Publishers;
 use self::script_reads::ScriptReads;
@@ -47,6 +49,7 @@ pub(crate) struct Gate {
     pub(crate) throttle: Throttle,
     pub(crate) publishers: Publishers,
     pub(crate) outage: Outage,
+    pub(crate) output: Output,
     pub(crate) room: Room,
     pub(crate) script_reads: ScriptReads,
 }
@@ -165,6 +168,9 @@ impl Gate {
         }
         if self.outage.is_active(env) {
             outage::check(client, request, env)?;
+        }
+        if self.output.is_active(context.pass) && !self.is_script_read(client, request, env) {
+            self.output.check(client, request, (context.pass, context.waits), env)?;
         }
         if spec.may_be_slow()
             && let Some(action) = self.decide_slow(client, request, context.pass, env)?

@@ -1,16 +1,18 @@
 //! Decides when a queued client may try again. Its request then passes all checks from the start.
 
+use crate::node::roles::net::client::Clients;
 use crate::node::roles::net::client::waits::{Cause, Waiter};
 use crate::node::roles::net::env::Env;
 use crate::node::roles::net::forwarding::Forwarding;
 use crate::node::roles::net::pass::Pass;
 use crate::node::shared::status::long_script::Stall;
 
-use super::Gate;
+use super::{Gate, output};
 
 /// The parts of the role on which the end of a wait depends.
 pub(crate) struct Wake<'a> {
     pub(crate) gate: &'a mut Gate,
+    pub(crate) clients: &'a Clients,
     pub(crate) pass: &'a Pass,
     pub(crate) forwarding: Option<&'a Forwarding>,
     pub(crate) env: &'a Env,
@@ -19,7 +21,7 @@ pub(crate) struct Wake<'a> {
 impl Wake<'_> {
     /// Whether the first client in a queue resumes now.
     pub(crate) fn resumes(self, cause: Cause, first: Waiter) -> bool {
-        let Self { gate, pass, forwarding, env } = self;
+        let Self { gate, clients, pass, forwarding, env } = self;
         let engine = &env.shared.jobs.long_script;
         match cause {
             Cause::Yield => true,
@@ -33,6 +35,11 @@ impl Wake<'_> {
                 !gate.throttle.is_exhausted(pass)
             }
             Cause::Messages => gate.publishers.has_room(pass, env),
+            Cause::UnknownReply | Cause::LargeReply | Cause::Subscribers | Cause::Workers => {
+                clients
+                    .get(first.connection)
+                    .is_none_or(|it| output::has_room(cause, it, pass, env))
+            }
             Cause::Room | Cause::RoomTurn => gate.room.is_due(cause, env),
             // `memory::grants` chooses among these.
             Cause::Credit => false,

@@ -70,6 +70,8 @@ pub(crate) struct Pass {
     exempt_bytes: usize,
     /// The likely size of the large replies to this pass.
     expected_bytes: usize,
+    /// The likely size of the large replies to all unanswered writes, including those in this pass.
+    expected_reply_bytes: usize,
     /// Answered passes, kept to reuse their buffers.
     spare: Vec<Pending>,
 }
@@ -93,6 +95,7 @@ impl Pass {
             answered_write_bytes: 0,
             exempt_bytes: 0,
             expected_bytes: 0,
+            expected_reply_bytes: 0,
             spare: Vec::new(),
         }
     }
@@ -118,6 +121,20 @@ impl Pass {
     #[inline]
     pub(crate) fn unanswered_write_bytes(&self) -> u64 {
         self.written_bytes() - self.answered_write_bytes
+    }
+
+    #[inline]
+    pub(crate) fn expected_reply_bytes(&self) -> usize {
+        self.expected_reply_bytes
+    }
+
+    /// Reserves memory for the reply to the write that the client is adding, which returns data.
+    #[inline]
+    pub(crate) fn expect_write_reply(&mut self, client: &mut Client) {
+        // It is copied on its way to the client.
+        let bytes = 2 * client.window.writes.add();
+        self.pending.expected_reply_bytes += bytes;
+        self.expected_reply_bytes += bytes;
     }
 
     /// The bytes of the reads and canned replies that are submitted but not answered.
@@ -185,6 +202,9 @@ impl Pass {
             client.session.locks |= spec.may_lock();
             client.lock = spec.may_lock().then_some(self.ticket);
             self.push_blocking(client, (Called::by(argv[0], id), database, &argv[1..]));
+            if !spec.may_lock() {
+                self.expect_write_reply(client);
+            }
             if client.remote.is_some() {
                 self.resolve_ids(argv);
             }
@@ -201,8 +221,13 @@ impl Pass {
             };
             let called = Called::by(argv[0], id);
             batch.push_of(client.session.sender(spec), called, database, &argv[1..]);
-            if pipeline::is_limited(env) && spec.gives_data() {
-                client.window.add(is_write, self.ticket);
+            if spec.gives_data() {
+                if pipeline::is_limited(env) {
+                    client.window.add(is_write, self.ticket);
+                }
+                if is_write {
+                    self.expect_write_reply(client);
+                }
             }
             if is_independent {
                 return self.assign_independent(client, env);
@@ -507,6 +532,7 @@ impl Pass {
     #[inline]
     pub(crate) fn on_answered(&mut self, answered: &Pending) {
         self.in_flight_bytes -= answered.bytes;
+        self.expected_reply_bytes -= answered.expected_reply_bytes;
         self.answered_write_bytes += answered.write_bytes as u64;
         self.read_barrier.take_if(|barrier| *barrier == answered.ticket);
     }

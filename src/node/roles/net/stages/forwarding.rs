@@ -22,6 +22,7 @@ use crate::node::roles::net::forwarding::plan::Plan;
 use crate::node::roles::net::forwarding::remote::{self, Host};
 use crate::node::roles::net::forwarding::{Forwarding, LOOPBACK_ROUNDS_MAX, delivery, messages};
 use crate::node::roles::net::gate::admission;
+use crate::node::roles::net::gate::output;
 use crate::node::roles::net::pass::proposals;
 use crate::node::roles::net::upstream::End;
 use crate::node::roles::net::upstream::protocol::MESSAGES;
@@ -252,6 +253,9 @@ impl NetRole {
                 ChannelEvent::Urgent(it, is_urgent) => {
                     let remote = self.clients.get_mut(it).and_then(|it| it.remote.as_mut());
                     remote.into_iter().for_each(|it| it.is_urgent = is_urgent);
+                    for cause in output::CAUSES.into_iter().filter(|_| is_urgent) {
+                        self.release(ring, it, &Hold::Queued(cause));
+                    }
                 }
                 ChannelEvent::GoAway => self.forwarding().links.retire(link),
                 ChannelEvent::Ping => self.forwarding().links.on_ping(ring, link),

@@ -265,8 +265,8 @@ impl NetRole {
     #[inline(never)]
     pub(crate) fn resume_queue(&mut self, ring: &mut Ring, cause: Cause) {
         for _ in 0..self.waits.of(cause).len() {
-            let Self { gate, pass, forwarding, waits, env, .. } = self;
-            let wake = Wake { gate, pass, forwarding: forwarding.as_deref(), env };
+            let Self { gate, clients, pass, forwarding, waits, env, .. } = self;
+            let wake = Wake { gate, clients, pass, forwarding: forwarding.as_deref(), env };
             let first = waits.of(cause).front().copied();
             let Some(first) = first.filter(|it| wake.resumes(cause, *it)) else { return };
             waits.resuming = Some(cause);

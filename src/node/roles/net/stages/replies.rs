@@ -12,6 +12,7 @@ use crate::node::roles::net::NetRole;
 use crate::node::roles::net::client::pipeline::Room;
 use crate::node::roles::net::client::verdict::{Refusal, Request};
 use crate::node::roles::net::client::waits::{Cause, Hold, Recheck};
+use crate::node::roles::net::client::write_replies::SMALL_BYTES;
 use crate::node::roles::net::client::{Client, Closing, pipeline, redirects, time_slice};
 use crate::node::roles::net::features::{blocked, command_stats, pubsub, replicas, tracking};
 use crate::node::roles::net::forwarding::{hosting, remote};
@@ -105,8 +106,15 @@ impl NetRole {
     }
 
     /// Writes the reply to a blocked client, whose earlier replies have all been written.
-    pub(crate) fn write_shared(&self, ring: &mut Ring, connection: Connection, reply: SharedBytes) {
-        if self.clients.get(connection).is_some_and(|it| !it.session.replies.are_dropped()) {
+    pub(crate) fn write_shared(
+        &mut self,
+        ring: &mut Ring,
+        connection: Connection,
+        reply: SharedBytes,
+    ) {
+        let client = self.clients.get_mut(connection);
+        if let Some(client) = client.filter(|it| !it.session.replies.are_dropped()) {
+            self.gate.output.count_reply(ring, client, reply.len(), &self.env);
             ring.send_shared(connection, reply);
         }
     }
@@ -238,6 +246,9 @@ impl NetRole {
         let env = &self.env;
         client.outstanding -= steps;
         client.window.count_reply_bytes(replies.len());
+        if segment.is_forced && client.window.writes.are_awaited() {
+            self.gate.output.count_reply(ring, client, replies.len(), env);
+        }
         if blocks {
             client.set_blocked(true, env);
             match client.closing {
@@ -351,6 +362,10 @@ impl NetRole {
                 let is_recalled = client.remote.is_some_and(|it| it.version.is_none())
                     && blocked::is_cancelled(&reply);
                 let reply = if is_recalled { remote::refuse_round(&mut client) } else { &reply };
+                if reply.len() > SMALL_BYTES {
+                    self.gate.output.count_reply(ring, &mut client, reply.len(), &self.env);
+                }
+                client.window.writes.end_round();
                 client.end_hold();
                 self.write(ring, &mut client, reply);
                 self.resume(ring, &mut client);

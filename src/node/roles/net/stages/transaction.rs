@@ -211,7 +211,7 @@ impl NetRole {
             }
             return;
         }
-        let Transaction { commands, count, writes, .. } = transaction;
+        let Transaction { commands, count, writes, gives_data, .. } = transaction;
         let is_logged = writes
             || watches
             || catches_up
@@ -228,6 +228,9 @@ impl NetRole {
             self.gate.room.redeem(client, &mut self.pass, &self.env);
             self.pass.writes.push_transaction(caller, exec, &commands, count);
             drop(commands);
+            if gives_data {
+                self.pass.expect_write_reply(client);
+            }
             self.pass.assign(client, Source::Entry, &self.env);
         } else {
             self.pass.pending.reads.push_transaction(None, exec, &commands, count);

@@ -27,8 +27,14 @@ impl Fixture {
     /// Answers a pass that has at most one command of the client.
     fn commit(&mut self, pending: Pending, reply: &str) {
         let (connection, waits) = (self.connection, reply == BLOCKS);
-        let segment =
-            Segment { connection, steps: u32::from(!waits), len: reply.len(), cut: false, waits };
+        let segment = Segment {
+            connection,
+            steps: u32::from(!waits),
+            len: reply.len(),
+            cut: false,
+            waits,
+            is_forced: false,
+        };
         let is_asked = pending.steps.iter().any(|step| step.connection == connection);
         let segments = is_asked.then_some(segment).into_iter().collect();
         let (bytes, lent, undone) = (reply.into(), Vec::new(), Vec::new());

@@ -1,0 +1,78 @@
+//! Predicts the size of the replies to a client's writes from its previous ones.
+
+use crate::base::limits::CLIENT_OUTPUT_SOFT_BYTES;
+
+/// A socket takes replies of this size at once, so they need no memory.
+pub(crate) const SMALL_BYTES: usize = 4 << 10;
+
+/// The likely size of the reply to a write that returns data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Expected {
+    /// The client has not had such a reply yet.
+    Guess(usize),
+    Small,
+    Large(usize),
+}
+
+impl Expected {
+    /// `others` is what other clients have got.
+    pub(crate) fn guess(others: usize) -> Self {
+        Self::Guess(others.max(CLIENT_OUTPUT_SOFT_BYTES))
+    }
+}
+
+impl Default for Expected {
+    fn default() -> Self {
+        Self::guess(0)
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct WriteReplies {
+    pub(crate) expected: Expected,
+    /// The writes that return data in the current round, and the size of their large replies.
+    writes: usize,
+    bytes: usize,
+    /// The position in the client's output at which the last of those replies ends.
+    end: u64,
+}
+
+impl WriteReplies {
+    /// Counts a write that returns data. Returns the likely size of its reply, or 0 if it is small.
+    #[inline]
+    pub(crate) fn add(&mut self) -> usize {
+        self.writes += 1;
+        match self.expected {
+            Expected::Small => 0,
+            Expected::Guess(bytes) | Expected::Large(bytes) => bytes,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn are_awaited(&self) -> bool {
+        self.writes > 0
+    }
+
+    /// Counts large replies that end at this position in the client's output.
+    pub(crate) fn count(&mut self, bytes: usize, end: u64) {
+        self.bytes += bytes;
+        self.end = end;
+    }
+
+    /// Precondition: all of the client's writes are answered.
+    #[inline]
+    pub(crate) fn end_round(&mut self) {
+        if self.are_awaited() {
+            self.expected = match self.bytes > self.writes * SMALL_BYTES {
+                true => Expected::Large(self.bytes / self.writes),
+                false => Expected::Small,
+            };
+            (self.writes, self.bytes) = (0, 0);
+        }
+    }
+
+    /// How much output the client has to read until it has all large replies.
+    pub(crate) fn unread_bytes(&self, sent_bytes: u64) -> usize {
+        self.end.saturating_sub(sent_bytes) as usize
+    }
+}
