@@ -12,8 +12,8 @@
 //! While the budget is scarce, connections that have gone quiet return their growth. Otherwise one
 //! idle connection pool would keep every later client slow. That can cost them a retransmission.
 //!
-//! Before Linux 5.15, setting a size ends the kernel's tuning for good, and caps the buffer at about
-//! [`SETTABLE_BYTES`]. There, the kernel sizes each buffer until the budget is scarce.
+//! Before Linux 5.15, setting a size ends the kernel's tuning for good, and caps the buffer at
+//! about [`SETTABLE_BYTES`]. There, the kernel sizes each buffer until the budget is scarce.
 //!
 //! Errors are ignored: the client has disconnected, or the kernel keeps its own sizes.
 

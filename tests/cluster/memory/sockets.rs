@@ -83,7 +83,8 @@ PIDFD_GETFD, SO_BUF_LOCK, SOCK_RCVBUF_LOCK = 438, 72, 2
 process, count = os.pidfd_open(int(sys.argv[1])), 0
 for name in os.listdir(f'/proc/{sys.argv[1]}/fd'):
     if os.readlink(f'/proc/{sys.argv[1]}/fd/{name}').startswith('socket:'):
-        with socket.socket(fileno=ctypes.CDLL(None).syscall(PIDFD_GETFD, process, int(name), 0)) as it:
+        copy = ctypes.CDLL(None).syscall(PIDFD_GETFD, process, int(name), 0)
+        with socket.socket(fileno=copy) as it:
             count += bool(it.getsockopt(socket.SOL_SOCKET, SO_BUF_LOCK) & SOCK_RCVBUF_LOCK)
 print(count)";
 
