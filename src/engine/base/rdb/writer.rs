@@ -49,10 +49,10 @@ impl Writer {
         Self { bytes: Vec::new(), field_deadlines, window: None }
     }
 
-    /// Spares the payload of a value with this accounted size the first steps of growth.
+    /// Makes room for a payload of about this size. Growing would briefly take twice as much
+    /// memory, whereas untouched capacity takes none.
     pub(crate) fn reserve_payload(&mut self, bytes: usize) {
-        const RESERVED_BYTES_MAX: usize = 128 << 10;
-        self.bytes.reserve(RESERVED_BYTES_MAX.min(bytes) + 2 * super::FOOTER_BYTES);
+        self.bytes.reserve(bytes + bytes / 16 + 2 * super::FOOTER_BYTES);
     }
 
     /// The length of what `write` writes.

@@ -95,7 +95,7 @@ impl DataType for Json {
             }
             let len = Self::rdb_bytes(json);
             out.begin_string_field(len);
-            out.bytes.reserve(len.min(goal));
+            out.reserve_payload(len.min(goal));
         }
         let rest = pieces(json.root()).skip(next.index);
         let is_complete = out.items(rest, &mut next.index, goal, |out, piece| piece.write(out));
