@@ -1,6 +1,7 @@
 //! Random sampling, scanning and events, shared by the hash and set commands.
 
 use indexmap::IndexSet;
+use smallvec::SmallVec;
 
 use super::Context;
 use super::options::negatable;
@@ -143,13 +144,31 @@ pub(crate) fn parse_cursor(argument: &[u8]) -> Result<u64, CommandError> {
     value.filter(|_| is_number).ok_or(CommandError::text("ERR invalid cursor"))
 }
 
-/// Writes the reply to a scan: the next cursor and the strings found.
-pub(crate) fn write_scan<T: AsRef<[u8]>>(reply: &mut Reply, next: u64, found: &[T]) {
+/// Starts the reply to a scan, which `len` strings must follow.
+pub(crate) fn begin_scan(reply: &mut Reply, next: u64, len: usize) {
     reply.array(2);
     reply.bulk(itoa::Buffer::new().format(next).as_bytes());
-    reply.array(found.len());
-    for item in found {
-        reply.bulk(item.as_ref());
+    reply.array(len);
+}
+
+/// Which elements of a scan step match. A large COUNT would make a list of the elements themselves
+/// several times as large as the reply.
+#[derive(Default)]
+pub(crate) struct Matches(SmallVec<[bool; 128]>);
+
+impl Matches {
+    pub(crate) fn push(&mut self, is_match: bool) {
+        self.0.push(is_match);
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.0.iter().filter(|it| **it).count()
+    }
+
+    /// A filter for a second pass over the same elements.
+    pub(crate) fn into_filter(self) -> impl FnMut() -> bool {
+        let mut rest = self.0.into_iter();
+        move || rest.next() == Some(true)
     }
 }
 

@@ -15,7 +15,7 @@ use crate::engine::command::batch::Arguments;
 use crate::engine::command::{CommandSpec, Docs, Family, Flags, Keys, Members, access};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::collection::{
-    Picks, ScanOptions, notify_if_gone, parse_cursor, write_scan,
+    Matches, Picks, ScanOptions, begin_scan, notify_if_gone, parse_cursor,
 };
 use crate::engine::handlers::cost;
 use crate::engine::handlers::cursor::CursorTag;
@@ -250,19 +250,21 @@ fn hscan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let tag = CursorTag::of_key(context, arguments[0]);
     let cursor = tag.resume(parse_cursor(arguments[1])?);
     let Some(hash) = context.keyspace.read_hash(context.database, arguments[0])? else {
-        write_scan::<&[u8]>(context.reply, 0, &[]);
+        begin_scan(context.reply, 0, 0);
         return Ok(());
     };
     let options = ScanOptions::parse(&arguments[2..], Some("NOVALUES"))?;
     let mut matcher = context.matcher(options.pattern);
     let (next, pairs) = hash.scan(cursor, options.count);
     let width = if options.names_only { 1 } else { 2 };
-    let found: Vec<&[u8]> = pairs
-        .filter(|(field, _)| matcher.matches(field))
-        .flat_map(|(field, value)| [field, value].into_iter().take(width))
-        .collect();
+    let mut matches = Matches::default();
+    pairs.for_each(|(field, _)| matches.push(matcher.matches(field)));
     matcher.finish(&context.request.work)?;
-    write_scan(context.reply, tag.attach(next), &found);
+    begin_scan(context.reply, tag.attach(next), width * matches.count());
+    let mut is_match = matches.into_filter();
+    for (field, value) in hash.scan(cursor, options.count).1.filter(|_| is_match()) {
+        [field, value][..width].iter().for_each(|it| context.reply.bulk(it));
+    }
     Ok(())
 }
 

@@ -19,7 +19,7 @@ use crate::engine::command::Effect::{Parts, Verbatim, Whole};
 use crate::engine::command::{CommandSpec, Docs, Family, Flags, KeySpec, Keys, Members, access};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::collection::{
-    Picks, ScanOptions, notify_taken, parse_cursor, write_scan,
+    Matches, Picks, ScanOptions, begin_scan, notify_taken, parse_cursor,
 };
 use crate::engine::handlers::context::budget::Room;
 use crate::engine::handlers::cost;
@@ -241,15 +241,19 @@ fn sscan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let tag = CursorTag::of_key(context, arguments[0]);
     let cursor = tag.resume(parse_cursor(arguments[1])?);
     let Some(set) = context.keyspace.read_set(context.database, arguments[0])? else {
-        write_scan::<&[u8]>(context.reply, 0, &[]);
+        begin_scan(context.reply, 0, 0);
         return Ok(());
     };
     let options = ScanOptions::parse(&arguments[2..], None)?;
     let (next, members) = set.scan(cursor, options.count);
     let mut matcher = context.matcher(options.pattern);
-    let found: Vec<Member<'_>> = members.filter(|member| matcher.matches(member)).collect();
+    let mut matches = Matches::default();
+    members.for_each(|member| matches.push(matcher.matches(&member)));
     matcher.finish(&context.request.work)?;
-    write_scan(context.reply, tag.attach(next), &found);
+    begin_scan(context.reply, tag.attach(next), matches.count());
+    let mut is_match = matches.into_filter();
+    let found = set.scan(cursor, options.count).1.filter(|_| is_match());
+    found.for_each(|member| context.reply.bulk(&member));
     Ok(())
 }
 

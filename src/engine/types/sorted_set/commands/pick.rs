@@ -1,7 +1,5 @@
 //! Commands that pick members by rank, at random, or one page at a time.
 
-use std::borrow::Cow;
-
 use super::range::{Scores, write_members};
 use super::taken;
 use crate::engine::base::bytes::SmallBytes;
@@ -11,7 +9,7 @@ use crate::engine::base::number::{format_double, parse_integer};
 use crate::engine::base::reply::Protocol;
 use crate::engine::handlers::Context;
 use crate::engine::handlers::blocking::deadline_of_seconds;
-use crate::engine::handlers::collection::{Picks, ScanOptions, parse_cursor, write_scan};
+use crate::engine::handlers::collection::{Matches, Picks, ScanOptions, begin_scan, parse_cursor};
 use crate::engine::handlers::cursor::CursorTag;
 use crate::engine::state::handover::Elements;
 use crate::engine::types::sorted_set::SortedSet;
@@ -273,25 +271,27 @@ pub(super) fn zscan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<()
     let tag = CursorTag::of_key(context, arguments[0]);
     let cursor = tag.resume(parse_cursor(arguments[1])?);
     let Some(set) = context.keyspace.read::<SortedSet>(context.database, arguments[0])? else {
-        write_scan::<&[u8]>(context.reply, 0, &[]);
+        begin_scan(context.reply, 0, 0);
         return Ok(());
     };
     let options = ScanOptions::parse(&arguments[2..], Some("NOSCORES"))?;
-    let mut found: Vec<Cow<'_, [u8]>> = Vec::new();
-    let mut matcher = context.matcher(options.pattern);
-    let next = set.scan(cursor, options.count, |member, score| {
-        if !matcher.matches(member) {
+    let (mut matcher, mut matches) = (context.matcher(options.pattern), Matches::default());
+    let next = set.scan(cursor, options.count, |member, _| matches.push(matcher.matches(member)));
+    matcher.finish(&context.request.work)?;
+    let width = if options.names_only { 1 } else { 2 };
+    begin_scan(context.reply, tag.attach(next), width * matches.count());
+    let (mut is_match, mut text) = (matches.into_filter(), Vec::new());
+    set.scan(cursor, options.count, |member, score| {
+        if !is_match() {
             return;
         }
-        found.push(Cow::Borrowed(member));
+        context.reply.bulk(member);
         if !options.names_only {
             // ZSCAN returns scores as strings even in RESP3.
-            let mut text = Vec::new();
+            text.clear();
             format_double(&mut text, score);
-            found.push(Cow::Owned(text));
+            context.reply.bulk(&text);
         }
     });
-    matcher.finish(&context.request.work)?;
-    write_scan(context.reply, tag.attach(next), &found);
     Ok(())
 }
