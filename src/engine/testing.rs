@@ -31,7 +31,8 @@ pub(crate) fn relocating_hooks() -> MemoryHooks {
         while keyspace.free_some() {}
         keyspace.defragment(&mut DefragCursor::default(), &mut Defrag::moving_all(usize::MAX));
     };
-    MemoryHooks { on_growth: reclaim, should_reclaim: |_, _| true, reclaim, ..<_>::default() }
+    let (on_growth, spare_bytes) = (reclaim, 1);
+    MemoryHooks { on_growth, should_reclaim: |_, _| true, reclaim, spare_bytes, ..<_>::default() }
 }
 
 /// Runs a command, given as separate arguments, in database 0 and returns its reply.

@@ -100,6 +100,9 @@ pub(crate) enum Feature {
     /// A cache makes room for any write that exceeds its budget, and runs it again. A read that
     /// exceeds its budget stops a script that may write, so that the script can run again too.
     Retries,
+    /// Budgets charge a command for what it allocates or keeps, whatever the size of its keys.
+    /// SUNION does not copy its largest set, and lists that first.
+    ExactCharges,
 }
 
 /// The Redis version whose options and results a cluster has. Scripts can store it, so changing it

@@ -62,7 +62,18 @@ pub struct Reply {
     /// With [`ReplyBound::FreeMemory`], the length at which the current client reaches its output
     /// limit.
     client_limit: usize,
+    trial: Option<Trial>,
 }
+
+/// See [`Reply::begin_trial`].
+#[derive(Clone, Copy, Debug)]
+struct Trial {
+    usual_limit: usize,
+    dropped_bytes: usize,
+}
+
+/// About what a write adds to its content.
+const FRAMING_BYTES: usize = b"$1000\r\n\r\n".len();
 
 impl Default for Reply {
     fn default() -> Self {
@@ -79,6 +90,7 @@ impl Default for Reply {
             is_attempt: false,
             granted_bytes: 0,
             client_limit: usize::MAX,
+            trial: None,
         }
     }
 }
@@ -164,6 +176,20 @@ impl Reply {
         Err(bytes)
     }
 
+    /// Until [`Reply::end_trial`], adds at most `bytes`, and only counts the other writes. That
+    /// tells the size of a large reply without allocating it.
+    pub(in crate::engine) fn begin_trial(&mut self, bytes: usize) {
+        self.trial = Some(Trial { usual_limit: self.limit, dropped_bytes: 0 });
+        self.limit = self.limit.min(self.buffer.len().saturating_add(bytes));
+    }
+
+    /// Returns about how many bytes the trial has dropped. If any, the reply must be written again.
+    pub(in crate::engine) fn end_trial(&mut self) -> usize {
+        let Some(Trial { usual_limit, dropped_bytes }) = self.trial.take() else { return 0 };
+        self.limit = usual_limit;
+        dropped_bytes
+    }
+
     /// Whether no client receives this reply.
     #[inline]
     pub(crate) fn is_discarded(&self) -> bool {
@@ -215,6 +241,10 @@ impl Reply {
 
     #[cold]
     fn extend_limit(&mut self, bytes: usize) -> bool {
+        if let Some(trial) = &mut self.trial {
+            trial.dropped_bytes += bytes + FRAMING_BYTES;
+            return false;
+        }
         let needed = self.buffer.len() + bytes;
         let limit = needed + REPLY_UNCHECKED_BYTES;
         let limit = match self.bound {
@@ -237,7 +267,7 @@ impl Reply {
             (Some(limit), false) => self.limit = limit,
             (Some(limit), true) => self.limit = limit.min(self.client_limit).max(1),
             (None, false) => self.has_overflowed = true,
-            (None, true) => self.lent_bytes += bytes + b"$1000\r\n\r\n".len(),
+            (None, true) => self.lent_bytes += bytes + FRAMING_BYTES,
         }
         limit.is_some()
     }

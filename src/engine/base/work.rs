@@ -39,11 +39,6 @@ pub(crate) fn steps_of_bytes(bytes: usize) -> u64 {
     bytes as u64 / BYTES_PER_STEP
 }
 
-/// The most bytes that this many steps can copy.
-pub(in crate::engine) fn bytes_of_steps(steps: u64) -> usize {
-    steps.saturating_mul(BYTES_PER_STEP) as usize
-}
-
 impl Work {
     #[inline]
     pub(crate) fn spent(&self) -> u64 {

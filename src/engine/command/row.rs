@@ -47,8 +47,6 @@ pub struct CommandSpec {
     returns_data: bool,
     /// The command is a write that may allocate much more than the size of its arguments.
     amplifies: bool,
-    /// Its working memory can be the product of two inputs, and its cost has no estimate.
-    pub(in crate::engine) multiplies: bool,
     /// The command writes only if one of these options is given. Empty if there is no such
     /// condition.
     changes_with: &'static [&'static str],
@@ -210,7 +208,6 @@ impl CommandSpec {
             is_of_system: false,
             returns_data: false,
             amplifies: false,
-            multiplies: false,
             changes_with: &[],
             access: None,
             key_specs: &[],
@@ -467,12 +464,6 @@ impl CommandSpec {
         self
     }
 
-    /// Marks a command that may repeat one of its inputs for each part of another.
-    pub(crate) const fn multiplies(mut self) -> Self {
-        self.multiplies = true;
-        self
-    }
-
     /// Lists the options that make the command a write. Without any of them it runs as a read, only
     /// on the client's node.
     pub(crate) const fn changes_with(mut self, options: &'static [&'static str]) -> Self {
@@ -557,11 +548,20 @@ impl CommandSpec {
     /// option is treated as one.
     #[inline]
     pub(crate) fn changes(&self, args: &[&[u8]]) -> bool {
-        let is_option = |arg: &&[u8]| {
-            self.changes_with.iter().any(|option| arg.eq_ignore_ascii_case(option.as_bytes()))
-        };
         self.writes(args.get(1))
-            && (self.changes_with.is_empty() || args.iter().skip(2).any(is_option))
+            && (self.changes_with.is_empty() || self.has_changing_option(args.iter().skip(2)))
+    }
+
+    /// Whether the command only reads keys, given the arguments after its name.
+    pub(in crate::engine) fn is_read_with(&self, arguments: &[&[u8]]) -> bool {
+        self.flags.contains(Flags::READONLY)
+            || !self.changes_with.is_empty() && !self.has_changing_option(arguments.iter().skip(1))
+    }
+
+    #[inline]
+    fn has_changing_option<'a>(&self, mut options: impl Iterator<Item = &'a &'a [u8]>) -> bool {
+        options
+            .any(|arg| self.changes_with.iter().any(|it| arg.eq_ignore_ascii_case(it.as_bytes())))
     }
 
     /// Whether this command, with first argument `next`, reads keys without modifying any.

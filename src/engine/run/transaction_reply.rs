@@ -11,6 +11,7 @@ use crate::engine::command::{KeyAccess, reach, spec};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::Incident;
 use crate::engine::types::value::ValueRef;
+use crate::level::Feature;
 
 /// How much larger a compact collection can be as a reply.
 const EXPANSION: usize = 8;
@@ -43,7 +44,9 @@ impl Context<'_> {
         if !self.returns_values(command) {
             return self.run_queued(command);
         }
-        if let Estimate { string_bytes, other_bytes: 0 } = self.estimate(command) {
+        // Measuring would copy the long strings that these can lend.
+        let is_lent = returns_whole_strings(command) || !self.level.has(Feature::ExactCharges);
+        if is_lent && let Estimate { string_bytes, other_bytes: 0 } = self.estimate(command) {
             self.charge_result(string_bytes);
             return self.run_queued(command);
         }
@@ -83,9 +86,12 @@ impl Context<'_> {
         if !self.keyspace.has_database(command.database) {
             return estimate;
         }
+        let name = spec(command.id).name;
+        let is_range =
+            matches!(name, "getrange" | "substr") && self.level.has(Feature::ExactCharges);
         reach(command, |key| match self.keyspace.peek(command.database, key) {
             // It is copied, however long it is.
-            Some(entry) if entry.value.compressed().is_some() => {
+            Some(entry) if is_range || entry.value.compressed().is_some() => {
                 estimate.string_bytes += entry.bytes();
             }
             Some(entry) if matches!(entry.value, ValueRef::String(_)) => {
@@ -95,7 +101,6 @@ impl Context<'_> {
             None => {}
         });
         // These repeat elements, read other keys, or copy a string.
-        let name = spec(command.id).name;
         if matches!(
             name,
             "srandmember" | "hrandfield" | "zrandmember" | "keys" | "sort" | "sort_ro" | "dump"
@@ -104,4 +109,8 @@ impl Context<'_> {
         }
         estimate
     }
+}
+
+fn returns_whole_strings(command: &Command<'_>) -> bool {
+    matches!(spec(command.id).name, "get" | "getdel" | "getex" | "getset" | "mget" | "set")
 }

@@ -127,6 +127,7 @@ impl Context<'_> {
         let run = AssertUnwindSafe(|| self.run_and_reply(command, traits, start));
         if let Err(panic) = catch_unwind(run) {
             let error = self.recover_from_panic(command, depth, panic);
+            self.reply.end_trial();
             self.reply.truncate(start);
             self.fail(command, &error);
         }
@@ -230,10 +231,10 @@ impl Context<'_> {
         if traits.is_heavy || self.request.work.scope == Scope::Transaction {
             self.admit(command)?;
         }
-        if traits.may_allocate && !self.reclaim_for(command) {
-            return Ok(());
-        }
         match spec.handler {
+            Handler::Engine(run) if traits.may_allocate && self.local.memory.may_be_short() => {
+                self.run_reclaiming((spec, run), arguments)
+            }
             Handler::Engine(run) => run(self, arguments),
             Handler::Session(command) => self.run_session(command, arguments),
             Handler::Node(_) => {

@@ -174,7 +174,7 @@ impl Context<'_> {
         let written = values.iter().map(|value| value.len()).sum();
         // A script has already charged its own commands.
         let data_bytes = if spec.runs_script() { self.keyspace.memory() } else { data_bytes };
-        self.keyspace.end_undone_command(data_bytes, written);
+        self.keyspace.end_undone_command(data_bytes, written, self.level);
         let undo_bytes = self.keyspace.undo_bytes();
         self.local.memory.measure(self.keyspace, undo_bytes);
         let (budget, keyspace) = (&self.entry.checkpoints.budget, &*self.keyspace);

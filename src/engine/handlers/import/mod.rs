@@ -245,6 +245,7 @@ fn send_part(context: &mut Context<'_>, key: &[u8], value: &Value) {
 /// After an error, the elements so far remain.
 fn append_in_place(context: &mut Context<'_>, key: &[u8], payload: &[u8]) -> Result {
     let (code, kind, elements) = rdb::open(payload).map_err(refusal)?;
+    context.end_trial();
     let input = &mut context.room_for_part(payload).for_collection().input(elements);
     let is_absolute = context.is_absolute(TimeForm::UnixMillis);
     let mark = |fields: Option<&mut Hash>| {
@@ -302,6 +303,8 @@ fn continue_value(
         }
         None => return Err(CommandError::NoSuchKey),
     };
+    // After an error, the items so far remain.
+    context.end_trial();
     let mut input = context.room_for_part(part.piece).input(part.piece);
     context.keyspace.will_patch(None);
     let value = context.keyspace.get_mut(database, key).ok_or(CommandError::NoSuchKey)?;

@@ -25,6 +25,7 @@ use crate::engine::keyspace::table::Position;
 use crate::engine::keyspace::{Change, Database, Entry, EntryRef, Keyspace, Place};
 use crate::engine::types::containers::undo_log::UndoLog;
 use crate::engine::types::value::{Value, ValueRef};
+use crate::level::{Feature, Level};
 
 /// Up to this size, copying an entry is about as fast as starting an undo log for it.
 const COPIED_BYTES_MAX: usize = 192;
@@ -75,6 +76,8 @@ struct Charge {
     /// The total data size at the start, which bounds how much old data the log can retain.
     start_bytes: usize,
     displaced_bytes: usize,
+    /// The part of that for the values that the running command has replaced.
+    replaced_bytes: usize,
     step_bytes: usize,
     first_change_bytes: usize,
     removals: usize,
@@ -248,19 +251,22 @@ impl Keyspace {
 
     /// Must be called after each command while recording. `data_bytes` is the data size before the
     /// command, and `written_bytes` is what the command added. Any shortfall from their sum is old
-    /// data that the undo log now retains.
+    /// data that the undo log now retains, which includes the values that it has replaced.
     #[inline]
     pub(in crate::engine) fn end_undone_command(
         &mut self,
         data_bytes: usize,
         written_bytes: usize,
+        level: Level,
     ) {
         self.undo.patch = None;
         self.undo.charge.logged_changes += usize::from(mem::take(&mut self.undo.has_logged));
         self.end_undo_log();
         self.settle();
+        let replaced_bytes = mem::take(&mut self.undo.charge.replaced_bytes);
+        let charged_bytes = if level.has(Feature::ExactCharges) { replaced_bytes } else { 0 };
         self.undo.charge.displaced_bytes +=
-            (data_bytes + written_bytes).saturating_sub(self.memory());
+            (data_bytes + written_bytes).saturating_sub(self.memory() + charged_bytes);
     }
 
     pub(super) fn end_undo_log(&mut self) {
@@ -288,6 +294,7 @@ impl Keyspace {
             let replaced = if change == Change::Whole { entry.footprint() } else { 0 };
             undo.charge.step_bytes += step;
             undo.charge.displaced_bytes += replaced;
+            undo.charge.replaced_bytes += replaced;
             if change != Change::Made {
                 undo.charge.first_change_bytes += 2 * step + replaced;
             }

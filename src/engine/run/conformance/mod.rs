@@ -6,6 +6,7 @@
 mod backups;
 mod benchmark;
 mod cases;
+mod charges;
 mod copies;
 mod memory;
 mod samples;

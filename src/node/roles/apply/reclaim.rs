@@ -6,8 +6,8 @@
 //! During the pause, the other roles of the core keep running. A read is parked instead if it can
 //! be, and the [defragmenter](super::defragmenter) makes its room between other commands.
 //!
-//! Data can move only between commands, so a command that may allocate a lot announces an estimate
-//! first, and a script announces its Lua memory as it grows.
+//! Data can move only between commands, so a command that needs more than the node can spare runs
+//! again after the pause, and a script announces its Lua memory as it grows.
 
 use std::cell::{Cell, RefCell};
 use std::sync::atomic::Ordering::Relaxed;
@@ -27,8 +27,13 @@ use crate::numbers::Millis;
 use crate::raft::types::EntryBody;
 use crate::sys::allocator::SparsePages;
 
-pub(super) const HOOKS: MemoryHooks =
-    MemoryHooks { on_growth, should_reclaim, reclaim: reclaim_unused, before_allocation };
+pub(super) const HOOKS: MemoryHooks = MemoryHooks {
+    on_growth,
+    should_reclaim,
+    reclaim: reclaim_unused,
+    before_allocation,
+    ..MemoryHooks::NONE
+};
 
 #[derive(Default)]
 struct Reclaimer {

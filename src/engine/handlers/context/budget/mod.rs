@@ -43,6 +43,7 @@ use crate::engine::keyspace::Place;
 use crate::engine::state::locks::Locks;
 use crate::engine::types::string::CHUNKED_LEN_MIN;
 use crate::engine::types::value::ValueRef;
+use crate::level::Feature;
 
 /// Bytes that the running command may allocate.
 #[derive(Clone, Copy, Debug)]
@@ -54,6 +55,9 @@ pub(crate) type AllocationHook = fn(usize);
 
 /// Smaller allocations are not worth a call of a hook.
 pub(super) const HOOKED_BYTES_MIN: usize = 512 << 10;
+
+/// How many times the size of its arguments a command may allocate without checking its room.
+pub(super) const ARGUMENT_COPIES: usize = 3;
 
 impl Room {
     pub(crate) const UNLIMITED: Self = Self(usize::MAX, |_| {});
@@ -251,7 +255,7 @@ fn headroom_at(keyspace: &Keyspace, data_bytes: usize) -> usize {
 pub(in crate::engine) fn growth_bound(arguments: &[&[u8]]) -> usize {
     /// More than the fixed cost of any key, element or deadline.
     const BYTES_PER_ARGUMENT: usize = 256;
-    let of_argument = |argument: &&[u8]| 3 * argument.len() + BYTES_PER_ARGUMENT;
+    let of_argument = |argument: &&[u8]| ARGUMENT_COPIES * argument.len() + BYTES_PER_ARGUMENT;
     COMMAND_GROWTH_BYTES + arguments.iter().map(of_argument).sum::<usize>()
 }
 
@@ -322,16 +326,17 @@ impl Context<'_> {
         if fits { Ok(()) } else { Err(refusal) }
     }
 
-    /// The memory that the running command may allocate.
+    /// The memory that the running command may allocate. It must not change anything before its
+    /// last check, and must fail if one does: the node may run it again ([`super::node_memory`]).
     pub(in crate::engine) fn room(&self) -> Room {
         let spec = spec(self.request.command);
         debug_assert!(spec.may_amplify() || !spec.is_write(), "'{}' is not marked", spec.name);
         debug_assert!(traits(self.request.command).may_allocate, "'{}' is brief", spec.name);
         if self.request.is_imported {
             // The import source has already accepted the command, so rejecting it would lose data.
-            return Room::UNLIMITED;
+            return Room(self.within_trial(usize::MAX), Room::UNLIMITED.1);
         }
-        Room(self.room_bytes(), self.local.memory.hooks.before_allocation)
+        Room(self.within_trial(self.room_bytes()), self.local.memory.hooks.before_allocation)
     }
 
     #[inline]
@@ -391,6 +396,8 @@ impl Context<'_> {
         let total = self.entry.checkpoints.result_bytes + bytes;
         let fits = total <= SHORT_REPLY_BYTES || bytes < self.result_room();
         self.entry.checkpoints.result_bytes = total;
+        #[cfg(test)]
+        self.local.memory.observed.result_bytes.set(total);
         if !fits {
             self.entry.checkpoints.exceed(Lack::TooMuch);
         }
@@ -423,7 +430,9 @@ impl Context<'_> {
     /// Checks and charges the undo steps of a change that adds no data, if it may be rolled back.
     pub(in crate::engine) fn reserve_undo(&mut self, bytes: usize) -> Result<(), CommandError> {
         if self.entry.checkpoints.budget().is_some() {
-            self.room().check(bytes)?;
+            // Not `room`, since this also serves commands that do not amplify.
+            let room = if self.request.is_imported { usize::MAX } else { self.room_bytes() };
+            Room(room, self.local.memory.hooks.before_allocation).check(bytes)?;
             self.keyspace.charge_undo(bytes);
         }
         Ok(())
@@ -447,21 +456,28 @@ impl Context<'_> {
     /// Checks that there is room to modify the string at `key` in place and extend it to `end(len)`
     /// bytes. Extending a short string, or modifying any for the first time, may reallocate it.
     pub(in crate::engine) fn check_string_change(
-        &self,
+        &mut self,
         key: &[u8],
         end: impl FnOnce(usize) -> usize,
     ) -> Result<(), CommandError> {
-        let (len, is_growing) = match self.keyspace.peek(self.database, key).map(|it| it.value) {
-            Some(ValueRef::String(string)) => (string.len(), string.is_growing()),
+        let value = self.keyspace.peek(self.database, key).map(|it| it.value);
+        let (len, is_growing, copied_bytes) = match value {
+            Some(ValueRef::String(it)) if it.is_growing() => (it.len(), true, 0),
+            Some(ValueRef::String(it)) => (it.len(), false, it.footprint()),
             Some(_) => return Ok(()),
-            None => (0, false),
+            None => (0, false, 0),
         };
         let is_chunked = is_growing && len >= CHUNKED_LEN_MIN;
         match end(len).max(len) {
-            end if end <= COMMAND_GROWTH_BYTES || (end == len && is_growing) => Ok(()),
-            end if is_chunked => self.room().check(end - len),
-            end => self.room().check(end),
+            end if end <= COMMAND_GROWTH_BYTES || (end == len && is_growing) => {}
+            end if is_chunked => self.room().check(end - len)?,
+            end => self.room().check(end)?,
         }
+        // The undo log keeps the original.
+        if copied_bytes > 0 && self.level.has(Feature::ExactCharges) {
+            self.keyspace.charge_undo(copied_bytes);
+        }
+        Ok(())
     }
 }
 

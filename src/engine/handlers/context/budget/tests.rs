@@ -8,10 +8,11 @@ use crate::engine::base::reply::Protocol::Resp2;
 use crate::engine::base::reply::ReplyBound;
 use crate::engine::command::batch::{Batch, Caller};
 use crate::engine::command::{lookup, spec};
+use crate::engine::handlers::context::node_memory::MemoryHooks;
 use crate::engine::state::blocked::WaitEnd;
 use crate::engine::testing::{
-    advance, check, check_all, engine, exec, run_batch, run_line, run_words, transaction, walked,
-    words,
+    advance, apply, check, check_all, engine, exec, run_batch, run_line, run_words, transaction,
+    walked, words,
 };
 use crate::numbers::MemberId;
 
@@ -71,7 +72,6 @@ fn a_command_whose_result_does_not_fit_changes_nothing() {
         "BITOP NOT k big",
         "COPY big k",
         "DUMP set",
-        "SUNION set",
         "SUNIONCARD 1 set",
         "SUNIONSTORE k set",
         "SINTERSTORE k set set",
@@ -311,6 +311,19 @@ fn an_undo_log_changes_nothing_but_the_fate_of_a_transaction_over_its_budget() {
             assert!(walked(&mut logged) == walked(&mut plain), "seed {seed}");
         }
     }
+}
+
+#[test]
+fn a_node_that_tries_commands_with_little_room_gets_the_same_results() {
+    let short = MemoryHooks { should_reclaim: |_, _| true, spare_bytes: 1, ..MemoryHooks::NONE };
+    let [expected, outcome] = [MemoryHooks::NONE, short].map(|hooks| {
+        let mut engine = small();
+        engine.set_memory_hooks(hooks);
+        let run = |commands: &[_]| apply(&mut engine, &transaction(commands));
+        (Vec::from_iter(random_commands(3, 4000).chunks(4).map(run)), engine.digest())
+    });
+    assert_eq!(expected.0.iter().zip(&outcome.0).find(|(left, right)| left != right), None);
+    assert_eq!(outcome.1, expected.1);
 }
 
 #[test]

@@ -1,3 +1,4 @@
+use std::cell::Cell;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use super::MemoryHooks;
@@ -9,9 +10,37 @@ use crate::engine::command::lookup;
 use crate::engine::command::prefetch::Prefetched;
 use crate::engine::run::Quota;
 use crate::engine::testing::{
-    START_MS, advance, check, engine, exec, flat, relocating_hooks, run_line, words,
+    START_MS, advance, check, engine, exec, flat, relocating_hooks, run_batch, run_line,
+    transaction, words,
 };
 use crate::sys::counting::{heap_bytes, take_transient};
+
+/// What the commands of a request were charged.
+#[derive(Default)]
+pub(in crate::engine) struct Observed {
+    pub(crate) has_outgrown_trial: Cell<bool>,
+    /// The part of the reply that counts towards the budget.
+    pub(crate) result_bytes: Cell<usize>,
+    /// The data and the undo log, at their largest.
+    pub(crate) held_bytes_max: usize,
+    /// How much more than those the heap has grown, at most.
+    pub(crate) uncharged_bytes: usize,
+    other_heap_bytes: usize,
+}
+
+impl Observed {
+    pub(crate) fn new(data_bytes: usize) -> Self {
+        let other_heap_bytes = heap_bytes().wrapping_sub(data_bytes);
+        Self { held_bytes_max: data_bytes, other_heap_bytes, ..Self::default() }
+    }
+
+    pub(super) fn note_held(&mut self, bytes: usize) {
+        self.held_bytes_max = self.held_bytes_max.max(bytes);
+        let excess = heap_bytes().wrapping_sub(self.other_heap_bytes.wrapping_add(bytes));
+        self.uncharged_bytes =
+            self.uncharged_bytes.max(excess.try_into().map_or(0, isize::unsigned_abs));
+    }
+}
 
 fn node(hooks: MemoryHooks) -> Engine {
     let mut engine = engine();
@@ -70,7 +99,12 @@ fn a_node_reclaims_for_what_a_command_may_take_and_not_for_its_whole_budget() {
         ("SETRANGE small 2000 x", 1),
         ("SETBIT large 16000000 1", 3),
         ("APPEND small x", 1),
-        ("JSON.GET json $[0]", 1),
+        ("JSON.GET json $[0]", 0),
+        ("LRANGE list 0 0", 0),
+        ("ZRANGEBYSCORE places -inf +inf LIMIT 0 9", 0),
+        ("SINTER set none", 0),
+        ("XADD stream MAXLEN 99999 * 1 1", 0),
+        ("LMOVE list list LEFT RIGHT", 0),
         ("BF.RESERVE filter 0.01 4000000", 12),
         ("COPY large copy", 12),
         ("BITOP NOT copy large", 24),
@@ -98,6 +132,9 @@ fn a_node_reclaims_for_what_a_command_may_take_and_not_for_its_whole_budget() {
         wrong.extend((!is_right).then(|| format!("{line:.60} takes {taken}, asks for {asked}")));
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
+    ASKED.store(0, Relaxed);
+    assert!(flat(&mut engine, "SETRANGE huge 500000000 x").starts_with("-OOM"));
+    assert_eq!(ASKED.load(Relaxed), 0, "nothing is reclaimed for a command that is refused");
 }
 
 #[test]
@@ -123,6 +160,28 @@ fn a_read_that_can_wait_is_parked_once_instead_of_reclaiming() {
     let bytes = read(b"long", 0).expect("it is parked");
     assert_eq!(CALLS.load(Relaxed), 0);
     assert_eq!((read(b"long", bytes), CALLS.load(Relaxed)), (None, 1));
+}
+
+#[test]
+fn a_node_reclaims_for_a_large_reply_only_if_it_builds_it() {
+    static ASKED: AtomicUsize = AtomicUsize::new(0);
+    let reclaim = |_: &mut _, bytes| _ = ASKED.fetch_max(bytes, Relaxed);
+    let mut engine = node(MemoryHooks { reclaim, should_reclaim: |_, _| true, ..<_>::default() });
+    let fill = "local text = ('x'):rep(1e4) for i = 1, 300 do
+        redis.call('RPUSH', 'list', text) redis.call('XADD', 'stream', i, 'f', text)
+    end redis.call('XGROUP', 'CREATE', 'stream', 'group', 0)";
+    check(&mut engine, &format!("EVAL \"{fill}\" 0"), "$-1\r\n");
+    for line in ["LRANGE list 0 -1", "XREADGROUP GROUP group consumer NOACK STREAMS stream >"] {
+        for bound in [ReplyBound::Discard, ReplyBound::None] {
+            check(&mut engine, "XGROUP SETID stream group 0", "+OK\r\n");
+            ASKED.store(0, Relaxed);
+            let len = run_batch(&mut engine, &transaction(&[words(line)]), bound).len();
+            let (asked, is_built) = (ASKED.load(Relaxed), matches!(bound, ReplyBound::None));
+            assert_eq!((3_000_000..3_020_000).contains(&len), is_built, "{line}");
+            let expected = if is_built { len..=4 * len } else { 0..=0 };
+            assert!(expected.contains(&asked), "{line}: {asked}");
+        }
+    }
 }
 
 #[test]

@@ -33,7 +33,6 @@ const SIZED: &str = "O(N) where N is the size of the values that are visited, re
 const fn reads(name: &'static str, arity: i16, run: EngineHandler, docs: Docs) -> CommandSpec {
     CommandSpec::engine(name, arity, Flags::READONLY, Keys::FIRST, run, docs)
         .takes("key:key#0 path:string?")
-        .multiplies()
         .costs(Metered)
 }
 
@@ -47,7 +46,6 @@ const fn writes(
 ) -> CommandSpec {
     CommandSpec::engine(name, arity, flags, Keys::FIRST, run, docs)
         .amplifies()
-        .multiplies()
         .costs(Metered)
         .sends(ByHandler)
         .in_effects()

@@ -5,6 +5,7 @@ mod effects;
 mod member_expiry;
 
 use std::collections::BTreeSet;
+use std::ptr;
 
 use self::cardinality::{sdiffcard, sintercard, sunioncard};
 use crate::base::random::Random;
@@ -27,9 +28,10 @@ use crate::engine::handlers::cost::is_merged;
 use crate::engine::handlers::cursor::CursorTag;
 use crate::engine::keyspace::Keyspace;
 use crate::engine::types::hash::commands::field_expiry::Family as _;
-use crate::engine::types::set::{Builder, Member, Set, View};
+use crate::engine::types::set::{Builder, Member, Set, SetEncoding, View};
 use crate::engine::types::value::Value;
 use crate::engine::types::value::ValueRef;
+use crate::level::Feature;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 
@@ -176,12 +178,18 @@ fn spop_one(context: &mut Context<'_>, key: &[u8]) -> Result {
 }
 
 fn spop_count(context: &mut Context<'_>, key: &[u8], count: usize) -> Result {
-    let count = count.min(read(context, key)?.filter(|_| count > 0).map_or(0, View::len));
+    /// An undo step, beyond the accounted size of its member.
+    const STEP_BYTES: usize = 64;
+    let len = read(context, key)?.filter(|_| count > 0).map_or(0, View::len);
+    let count = count.min(len);
     // The members are random, so their mean size has to do.
     context.check_pop(key, count, |value| match value {
         ValueRef::Set(set) => Some((count, value.logical_bytes() / set.len().max(1) * count)),
         _ => None,
     })?;
+    if count < len && context.level.has(Feature::ExactCharges) {
+        context.reserve_undo(count * STEP_BYTES)?;
+    }
     context.reply.set(count);
     if count == 0 {
         return Ok(());
@@ -217,8 +225,7 @@ fn srandmember(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         return Ok(());
     };
     let len = set.len();
-    if set.hides_some() {
-        // Nodes of version 0.4 list the live members, and all nodes must fail alike.
+    if set.hides_some() && !context.level.has(Feature::ExactCharges) {
         context.room().check_growing(len * size_of::<Member<'_>>())?;
     }
     let live = set.live_positions();
@@ -294,7 +301,7 @@ fn smallest_first<'a>(sets: &[Option<View<'a>>]) -> Vec<View<'a>> {
 /// Whether all sets have a member of the first, and the number of sets to charge for.
 #[inline(always)]
 fn is_in_others(sets: &[View<'_>], has_it: impl Fn(View<'_>) -> bool) -> (bool, u64) {
-    let is_first = |set: &View<'_>| std::ptr::eq(set.stored(), sets[0].stored());
+    let is_first = |set: &View<'_>| ptr::eq(set.stored(), sets[0].stored());
     let missing = sets[1..].iter().position(|it| !is_first(it) && !has_it(*it));
     (missing.is_none(), missing.map_or(sets.len(), |at| at + 1) as u64)
 }
@@ -306,7 +313,7 @@ fn difference<'a>(
 ) -> Result<impl Iterator<Item = Member<'a>>> {
     let (first, mut seen) = (sets.first().copied().flatten(), BTreeSet::new());
     let others = sets.iter().skip(1).flatten().copied();
-    let others = others.filter(|set| seen.insert(std::ptr::from_ref(set.stored())));
+    let others = others.filter(|set| seen.insert(ptr::from_ref(set.stored())));
     let first_len = first.map_or(0, |set| set.stored().len());
     let (small, large): (Vec<View<'_>>, Vec<View<'_>>) =
         others.partition(|other| is_merged(other.stored().len(), first_len));
@@ -380,9 +387,17 @@ fn sdiffstore(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 
 fn sunion(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let sets = read_sets(context.keyspace, context.database, arguments)?;
-    let set = collect(union(&sets), context.room())?;
-    context.reply.set(set.len());
-    set.iter().for_each(|member| context.reply.bulk(&member));
+    // The largest set is not copied, unless it is compact: Redis then has a predictable order.
+    let is_table = |set: &View<'_>| set.stored().encoding() == SetEncoding::Hashtable;
+    let largest = sets.iter().flatten().copied().max_by_key(|set| set.stored().len());
+    let largest = largest.filter(|set| is_table(set) && context.level.has(Feature::ExactCharges));
+    let is_other = |set: &&View<'_>| largest.is_none_or(|it| !ptr::eq(it.stored(), set.stored()));
+    let others = sets.iter().flatten().filter(is_other).flat_map(|set| set.iter());
+    let rest = others.filter(|member| !largest.is_some_and(|set| set.contains(member)));
+    let rest = collect(rest, context.room())?;
+    context.reply.set(largest.map_or(0, View::len) + rest.len());
+    let members = largest.into_iter().flat_map(View::iter).chain(rest.iter());
+    members.for_each(|member| context.reply.bulk(&member));
     Ok(())
 }
 

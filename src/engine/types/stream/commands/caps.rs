@@ -87,7 +87,7 @@ fn bulk_bytes(len: usize) -> usize {
     header_bytes(len) + len + b"\r\n".len()
 }
 
-fn entry_bytes(id: StreamId, entry: Option<&Entry<'_>>) -> usize {
+pub(super) fn entry_bytes(id: StreamId, entry: Option<&Entry<'_>>) -> usize {
     let of_fields = entry.map_or(b"*-1\r\n".len(), |entry| {
         let strings: usize = entry.fields().map(|field| bulk_bytes(field.len())).sum();
         header_bytes(entry.field_count()) + strings

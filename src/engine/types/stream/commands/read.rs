@@ -1,6 +1,6 @@
 //! XREAD and XREADGROUP, which read the entries after an id, or those not yet delivered to a group.
 
-use super::caps::Caps;
+use super::caps::{Caps, entry_bytes};
 use super::{
     Result, claim, drain, millis_since, no_group, notify_group, parse_id, write_entries,
     write_entry, write_id, write_parts,
@@ -18,7 +18,11 @@ use crate::engine::state::blocked::{UNTIL, end_of_wait};
 use crate::engine::types::stream::PENDING_BYTES;
 use crate::engine::types::stream::{Delivery, Entry, Group, Name, Stream, StreamId, StreamLog};
 use crate::engine::types::value::Readable;
+use crate::level::Feature;
 use crate::numbers::Millis;
+
+/// What a new pending entry allocates with its indexes. Its undo step takes as much again.
+const PENDING_HEAP_BYTES: usize = 144;
 
 /// The arguments of both commands.
 struct Request<'a, 'b> {
@@ -148,9 +152,14 @@ impl<'a, 'b> Request<'a, 'b> {
     }
 
     /// Checks that the consumer and its new pending entries fit into memory, in all streams.
-    fn check_room(&self, context: &Context<'_>, streams: &[(&[u8], Start)]) -> Result {
-        let Some((group, consumer)) = self.reader else { return Ok(()) };
-        let mut room = context.room();
+    /// Returns the size of their undo steps, unless they are few.
+    fn check_room(&self, context: &Context<'_>, streams: &[(&[u8], Start)]) -> Result<usize> {
+        let Some((group, consumer)) = self.reader else { return Ok(0) };
+        let (mut room, mut undo_bytes) = (context.room(), 0);
+        let (each, each_step) = match context.level.has(Feature::ExactCharges) {
+            true => (PENDING_HEAP_BYTES, PENDING_HEAP_BYTES),
+            false => (PENDING_BYTES, 0),
+        };
         for &(key, start) in streams {
             room.take(consumer.len())?;
             let entry = context.keyspace.peek(context.database, key);
@@ -161,13 +170,29 @@ impl<'a, 'b> Request<'a, 'b> {
                 continue;
             };
             let mut count = self.count.min(stream.log.len());
-            if count * PENDING_BYTES > COMMAND_GROWTH_BYTES {
+            if count * each > COMMAND_GROWTH_BYTES {
                 let first = group.last_id().next().unwrap_or(StreamId::MAX);
                 count = stream.log.range(first, StreamId::MAX).take(count).count();
+                undo_bytes += count * each_step;
             }
-            room.take(count * PENDING_BYTES)?;
+            room.take(count * each)?;
         }
-        Ok(())
+        Ok(undo_bytes)
+    }
+
+    /// The size of the undelivered entries that a group is about to get.
+    fn undelivered_bytes(&self, context: &Context<'_>, streams: &[(&[u8], Start)]) -> usize {
+        let (mut caps, mut bytes) = (self.caps, 0);
+        for (key, _) in streams.iter().filter(|(_, start)| *start == Start::Undelivered) {
+            let entry = context.keyspace.peek(context.database, key);
+            let Some(stream) = entry.and_then(|it| Stream::read(it.value).ok()) else { continue };
+            let group = self.reader.and_then(|(group, _)| stream.groups.get(group));
+            let first = group.and_then(|it| it.last_id().next()).unwrap_or(StreamId::MAX);
+            let entries = stream.log.range(first, StreamId::MAX).take(self.count);
+            let entries = entries.take_while(|it| caps.admit(it.id, Some(it)));
+            bytes += entries.map(|it| entry_bytes(it.id, Some(&it))).sum::<usize>();
+        }
+        bytes
     }
 
     /// Whether the stream appears in the reply. A consumer's history always does, even if it is
@@ -365,12 +390,14 @@ pub(super) fn xreadgroup(context: &mut Context<'_>, arguments: &[&[u8]]) -> Resu
             request.count = drain::admit(context, names, request.count, noack)?;
         }
     }
-    request.check_room(context, &streams)?;
+    let undo_bytes = request.check_room(context, &streams)?;
     if let Some(bytes) =
         context.taken_bytes_max().filter(|_| request.count > 1 || streams.len() > 1)
     {
         request.caps.limit_size(bytes);
     }
+    context.expect_reply(|| request.undelivered_bytes(context, &streams))?;
+    context.keyspace.charge_undo(undo_bytes);
     let header = context.reply.defer();
     let (mut served, mut caps) = (0, request.caps);
     for &(key, start) in &streams {

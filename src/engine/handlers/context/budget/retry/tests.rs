@@ -103,6 +103,26 @@ fn a_full_cache_makes_room_for_a_quarter_of_its_size_in_the_same_way_on_all_node
 }
 
 #[test]
+fn a_full_cache_makes_room_for_the_first_change_to_a_long_string() {
+    let settings = format!("maxmemory-policy allkeys-lru maxmemory {BOUND}");
+    let set = format!("SET long {}", "x".repeat(12_000_000));
+    for line in [
+        "SETRANGE long 5 y",
+        "INCR runs; SETBIT long 7 1",
+        "INCR runs; APPEND long y",
+        &script("redis.call('BITFIELD', 'long', 'SET', 'u8', 0, 1)"),
+    ] {
+        let mut engine = filled(BOUND, &settings, &set);
+        let reply = run(&mut engine, line);
+        assert!(!reply.contains("OOM") && !reply.contains("ERR"), "{line}: {reply}");
+        // From now on, a change copies nothing.
+        let evictions = engine.stats().forced_evictions;
+        assert_eq!(run(&mut engine, "SETRANGE long 6000000 z").len(), ":12000000\r\n".len());
+        assert_eq!(engine.stats().forced_evictions, evictions, "{line}");
+    }
+}
+
+#[test]
 fn a_result_whose_size_shows_only_at_its_end_gets_room_too() {
     let fill = "for i = 1, 1500 do redis.call('SADD', 'set', i .. ('x'):rep(8000)) end";
     let settings = format!("maxmemory-policy allkeys-lru maxmemory {BOUND}");

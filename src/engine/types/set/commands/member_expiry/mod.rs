@@ -18,6 +18,7 @@ use crate::engine::types::hash::commands::field_expiry::{
     write_integers,
 };
 use crate::engine::types::set::Set;
+use crate::level::Feature;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 
@@ -35,10 +36,12 @@ impl Family for Set {
     const PERSIST_EVENT: &'static str = "spersist";
     const REMOVE_EVENT: &'static str = "srem";
 
-    /// The first TTL copies the whole set into the form that can hold it.
+    /// The first TTL converts the set, which copies only a compact one.
     fn admit_deadlines(&self, context: &Context<'_>) -> Result {
         if self.as_fields().is_none() {
-            context.room().check_growing(self.bytes())?;
+            if !context.level.has(Feature::ExactCharges) {
+                context.room().check_growing(self.bytes())?;
+            }
             context.request.work.add_result(self.len(), self.bytes());
         }
         Ok(())

@@ -1,6 +1,7 @@
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol::Resp2;
 use crate::engine::testing::{advance, check, check_all, engine, exec, run_line, run_words};
+use crate::level::Level;
 use crate::numbers::MemberId;
 
 /// A reply on one line, without the lengths of arrays and strings.
@@ -221,8 +222,9 @@ fn payloads_keep_ttls() {
 }
 
 #[test]
-fn the_first_ttl_of_a_large_set_needs_room_for_the_conversion() {
+fn the_first_ttl_of_a_large_set_needs_room_only_at_the_previous_level() {
     let mut engine = engine();
+    engine.set_level(Level::LOWEST);
     for number in 0..200 {
         let member = format!("{number:0>50000}");
         run_words(&mut engine, Resp2, &[b"SADD", b"large", member.as_bytes()]);
@@ -240,4 +242,6 @@ fn the_first_ttl_of_a_large_set_needs_room_for_the_conversion() {
         exec(&mut engine, &["SREM s b", "SEXPIRE large 5 MEMBERS 1 a"]).starts_with("-EXECABORT")
     );
     expect(&mut engine, &[("SCARD s", "1"), ("SEXPIRE large 0 MEMBERS 1 a", "2")]);
+    engine.set_level(Level::HIGHEST);
+    expect(&mut engine, &[("SADDEX large EX 5 MEMBERS 1 c", "1")]);
 }
