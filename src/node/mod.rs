@@ -57,7 +57,6 @@ pub(crate) fn serve(prepared: Prepared, signals: &Signals) -> Result<Stop, NodeE
         host::tasks::use_task_queues(shared.identity.interface);
     }
     memory::limit_watch::begin(Arc::clone(&shared.ledger)).map_err(NodeError::Thread)?;
-    memory::free_on_demand(&shared.flushed);
     let mut reserve = shared.ledger.charge(Pool::Reserve);
     reserve.set(live_bytes() as usize);
     memory::gauge::measure();

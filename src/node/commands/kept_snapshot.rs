@@ -32,7 +32,7 @@ pub(crate) fn read(
 ) -> Result<(), CommandError> {
     check_permission(session, view)?;
     let number = |text| usize::try_from(integer(text)?).map_err(|_| CommandError::NotInteger);
-    let mut store = view.shared.jobs.kept_snapshot.lock();
+    let mut store = view.shared.ledger.kept_snapshot.lock();
     match *arguments {
         [name] if is_keyword(name, "INFO") => {
             let kept = store.complete.as_ref().ok_or(MISSING)?;

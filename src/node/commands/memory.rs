@@ -26,7 +26,7 @@ pub(crate) fn run(
         // Redis's reply for an allocator that has no statistics.
         "malloc-stats" => reply.bulk(b"Stats not supported for the current allocator"),
         "purge" => {
-            view.shared.flushed.release_all();
+            view.shared.ledger.flushed.release_all();
             sys::give_memory_back();
             // The other cores purge their own heaps in their next pass.
             view.shared.raft.memory_returns.fetch_add(1, Relaxed);

@@ -1,8 +1,8 @@
 //! Keeps the tables of flushed databases for a while, so that a flush can be undone.
 //!
 //! They belong to no pool. The [gauge](super::gauge) counts them as free, so every decision about
-//! memory is made as if they were gone. In return they are freed before anything else: whichever
-//! thread is about to need their memory frees that much at once, and the apply role frees the rest.
+//! memory is made as if they were gone. In return they are [freed early](super::expendable):
+//! whichever thread needs their memory frees that much at once, and the apply role frees the rest.
 //!
 //! A flush detaches a database's table, which is then an exact snapshot that cost no copy. The
 //! engine hands it over once the flush can no longer be rolled back. A download holds only weak
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::{Ledger, gauge};
+use super::{Expendable, Ledger, gauge};
 use crate::engine::export::rdb::flush::SavedFlush;
 use crate::engine::keyspace::{FlushFacts, FlushedTable, Keyspace, ReleasedTable};
 use crate::engine::state::flushes::FlushKind;
@@ -148,7 +148,7 @@ impl FlushedData {
     ) {
         if self.is_active.load(Relaxed) {
             self.enforce(keyspace, ledger, is_enabled, now_ms);
-            self.make_room(ledger, 0);
+            self.give_way(ledger, 0);
         }
     }
 
@@ -174,23 +174,13 @@ impl FlushedData {
         self.publish(store);
     }
 
-    /// Frees as much as the process needs to allocate `bytes` safely. It never blocks, so the
-    /// allocator's hook can call it.
-    #[inline]
-    pub(crate) fn make_room(&self, ledger: &Ledger, bytes: u64) {
-        if self.is_active.load(Relaxed) {
-            self.free_for(ledger, bytes);
-        }
-    }
-
-    #[cold]
-    fn free_for(&self, ledger: &Ledger, bytes: u64) {
-        let Ok(mut store) = self.store.try_lock() else { return };
-        let (pools, spare) = (ledger.pools(), store.spare.bytes());
-        // A full store is above the usual threshold. It may stay there, and send a download.
-        let before = store.kept.iter().map(|it| it.process_bytes + 2 * pools.step()).max();
-        let limit = before.unwrap_or(0).clamp(pools.lend_below(), pools.shed_above());
-        let fits = || (ledger.in_use() + spare).saturating_add(bytes) <= limit;
+    /// Frees as much as is in the way of `bytes` more.
+    pub(super) fn give_way(&self, ledger: &Ledger, bytes: usize) {
+        let store = self.is_active.load(Relaxed).then(|| self.store.try_lock());
+        let Some(Ok(mut store)) = store else { return };
+        let before = store.kept.iter().map(|it| it.process_bytes).max().unwrap_or(0);
+        let held = store.spare.bytes() as usize;
+        let fits = || held < ledger.kept_below(Expendable::FlushedData(before), held, bytes);
         if fits() || store.kept.is_empty() && store.released.is_empty() {
             return;
         }

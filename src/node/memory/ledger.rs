@@ -9,6 +9,8 @@ use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use super::flushed::FlushedData;
+use super::kept_snapshot::KeptSnapshot;
 use super::rule::{KEPT_SHARE, Usage};
 use super::{Limits, MemoryLimit, Source, Stage, gauge};
 use crate::engine::base::pools::{Pool, Pools};
@@ -16,47 +18,46 @@ use crate::engine::base::pools::{Pool, Pools};
 /// The pools that borrow free memory, and give it back when it is needed.
 pub(crate) const TRANSIENT_POOLS: [Pool; 2] = [Pool::Clients, Pool::Replication];
 
-#[derive(Debug)]
 pub(crate) struct Ledger {
+    pub(crate) flushed: Arc<FlushedData>,
+    pub(crate) kept_snapshot: KeptSnapshot,
     limits: Mutex<Limits>,
     /// A copy of [`Limits::usable`] that needs no lock.
     usable: AtomicU64,
     is_dense: AtomicBool,
     /// What the running request is about to allocate. No pool may borrow it.
     wanted: AtomicU64,
-    used: [AtomicUsize; Pool::ALL.len()],
-    /// The part of that which is freed as soon as memory is not [plentiful](Self::is_plentiful).
-    /// The pools may count on it.
-    dispensable: AtomicU64,
+    used: [Arc<AtomicUsize>; Pool::ALL.len()],
     /// What the data leaves of `maxmemory`.
     unused_maxmemory: AtomicUsize,
     in_use: fn() -> u64,
-    live: fn() -> u64,
+    spare: fn() -> u64,
 }
 
 impl Ledger {
     pub(crate) fn new(limit: u64) -> Arc<Self> {
-        Self::with_gauges(limit, gauge::in_use, gauge::needed_bytes)
+        Self::with_gauges(limit, gauge::in_use, gauge::spare_bytes)
     }
 
     /// `in_use` returns the memory that the process uses.
     #[cfg(test)]
     pub(crate) fn with_gauge(limit: u64, in_use: fn() -> u64) -> Arc<Self> {
-        Self::with_gauges(limit, in_use, in_use)
+        Self::with_gauges(limit, in_use, || 0)
     }
 
-    fn with_gauges(limit: u64, in_use: fn() -> u64, live: fn() -> u64) -> Arc<Self> {
+    pub(super) fn with_gauges(limit: u64, in_use: fn() -> u64, spare: fn() -> u64) -> Arc<Self> {
         let limits = Limits::of(MemoryLimit { bytes: limit, source: Source::Machine }).into();
         Arc::new(Self {
+            flushed: Arc::default(),
+            kept_snapshot: KeptSnapshot::default(),
             limits,
             usable: limit.into(),
             is_dense: false.into(),
             wanted: 0.into(),
             used: Default::default(),
-            dispensable: 0.into(),
             unused_maxmemory: usize::MAX.into(),
             in_use,
-            live,
+            spare,
         })
     }
 
@@ -81,23 +82,8 @@ impl Ledger {
         self.unused_maxmemory.store(bytes, Relaxed);
     }
 
-    /// The bound on what the node keeps without having been asked to.
-    pub(crate) fn unused_maxmemory(&self) -> usize {
+    pub(super) fn unused_maxmemory(&self) -> usize {
         self.unused_maxmemory.load(Relaxed)
-    }
-
-    pub(crate) fn set_dispensable(&self, bytes: u64) {
-        self.dispensable.store(bytes, Relaxed);
-    }
-
-    pub(crate) fn dispensable(&self) -> u64 {
-        self.dispensable.load(Relaxed)
-    }
-
-    /// Whether the process could take `bytes` more, and still be far from any threshold.
-    pub(crate) fn is_plentiful(&self, bytes: u64) -> bool {
-        let fits = || (self.in_use)().saturating_add(bytes) <= self.pools().lend_below() / 4 * 3;
-        fits() || gauge::purge() && fits()
     }
 
     pub(crate) fn set_dense(&self, is_dense: bool) {
@@ -114,6 +100,11 @@ impl Ledger {
         (self.in_use)()
     }
 
+    /// The same with the flushed data, which otherwise counts as free.
+    pub(super) fn in_use_with_spare(&self) -> u64 {
+        (self.in_use)() + (self.spare)()
+    }
+
     /// The stage that the process would be in with `bytes` more.
     #[inline]
     pub(crate) fn stage_with(&self, bytes: u64) -> Stage {
@@ -121,8 +112,8 @@ impl Ledger {
     }
 
     /// An empty charge to `pool`.
-    pub(crate) fn charge(self: &Arc<Self>, pool: Pool) -> Charge {
-        Charge { ledger: Arc::clone(self), pool, bytes: 0 }
+    pub(crate) fn charge(&self, pool: Pool) -> Charge {
+        Charge { total: Arc::clone(&self.used[pool as usize]), bytes: 0 }
     }
 
     pub(crate) fn used(&self, pool: Pool) -> usize {
@@ -136,11 +127,7 @@ impl Ledger {
 
     /// The allocator's live bytes that no pool accounts for.
     pub(crate) fn unaccounted(&self) -> u64 {
-        (self.live)().saturating_sub(self.charged())
-    }
-
-    fn charged(&self) -> u64 {
-        Pool::ALL.into_iter().map(|it| self.used(it) as u64).sum()
+        gauge::needed_bytes().saturating_sub(Pool::ALL.map(|it| self.used(it) as u64).iter().sum())
     }
 
     /// The bytes that `pool` may still allocate.
@@ -152,21 +139,14 @@ impl Ledger {
     /// allocated yet, and `uncharged` ones that are.
     #[inline]
     pub(crate) fn usage(&self, promised: usize, uncharged: usize) -> Usage {
-        let spare = self.dispensable() as usize;
-        let used = ((self.in_use)() as usize + self.wanted() + promised).saturating_sub(spare);
+        let used = (self.in_use)() as usize + self.wanted() + promised;
         let clients = self.used(Pool::Clients) + promised + uncharged;
-        Usage::new(self.pools(), used, clients, self.used(Pool::Replication).saturating_sub(spare))
+        Usage::new(self.pools(), used, clients, self.used(Pool::Replication))
     }
 
     /// What `pool` holds beyond its size.
     pub(crate) fn borrowed(&self, pool: Pool) -> u64 {
         (self.used(pool) as u64).saturating_sub(self.pools().size(pool))
-    }
-
-    /// Whether `pool` may allocate `bytes`, if necessary after returning freed memory to the
-    /// system.
-    pub(crate) fn admits(&self, pool: Pool, bytes: usize) -> bool {
-        bytes <= self.room(pool) || (gauge::purge() && bytes <= self.room(pool))
     }
 
     /// The bytes that `pool` must free now.
@@ -198,9 +178,8 @@ impl Ledger {
     }
 
     /// What `pool` may hold, if it may borrow until the process uses `borrow_below`.
-    fn allowance(&self, pool: Pool, borrow_below: u64) -> usize {
+    pub(super) fn allowance(&self, pool: Pool, borrow_below: u64) -> usize {
         let others = (self.in_use)().saturating_sub(self.used(pool) as u64);
-        let borrow_below = borrow_below + self.dispensable();
         let left_below = |threshold: u64| threshold.saturating_sub(others) as usize;
         let size = self.pools().size(pool) as usize;
         left_below(self.pools().shed_above())
@@ -223,8 +202,7 @@ impl fmt::Display for Ledger {
 /// on a shared counter, so hot paths keep a sum of their own and set it once per pass.
 #[derive(Debug)]
 pub(crate) struct Charge {
-    ledger: Arc<Ledger>,
-    pool: Pool,
+    total: Arc<AtomicUsize>,
     bytes: usize,
 }
 
@@ -236,7 +214,7 @@ impl Charge {
     #[inline]
     pub(crate) fn set(&mut self, bytes: usize) {
         if bytes != self.bytes {
-            self.ledger.used[self.pool as usize].fetch_add(bytes.wrapping_sub(self.bytes), Relaxed);
+            self.total.fetch_add(bytes.wrapping_sub(self.bytes), Relaxed);
             self.bytes = bytes;
         }
     }

@@ -9,15 +9,18 @@
 //! 3. Voters publish their limits through the log (`engine::ceiling`). The smallest determines each
 //!    request's budget (`Budget`), and bounds a cache. Nodes of shards that share a machine publish
 //!    only their `share` of it.
-//! 4. Clients get memory by one `rule`, and their `sockets` share one budget.
+//! 4. There are two ways to get memory. Clients can wait, so they ask the `rule`. Everything else
+//!    calls [`Ledger::make_room`], which frees `expendable` memory in one order. The `sockets` of
+//!    clients share one budget.
 //! 5. An idle node keeps its log no larger than its data, and returns freed memory to the system.
 //! 6. Defragmentation and purging keep the resident size close to the size of the data.
-//! 7. The tables of `flushed` databases count as free memory, and are freed as soon as it is used.
 
 mod data_cap;
+mod expendable;
 pub(crate) mod flushed;
 pub(super) mod gauge;
 mod headroom;
+pub(crate) mod kept_snapshot;
 mod ledger;
 pub(crate) mod limit;
 pub(super) mod limit_watch;
@@ -33,13 +36,13 @@ mod trimmer;
 use std::path::Path;
 
 pub(super) use data_cap::DataCap;
+pub(crate) use expendable::{Bound, Expendable};
 pub(crate) use ledger::{Charge, Ledger, TRANSIENT_POOLS};
 pub(crate) use limit::{MemoryLimit, Source};
 pub(crate) use limit_watch::Limits;
 pub(crate) use pressure::Pressure;
 pub use process::{ALLOCATOR, Allocator};
-pub(super) use process::{REPLY_BOUND, with_bounded_reply};
-pub(super) use process::{free_on_demand, unchecked_reply_bytes};
+pub(super) use process::{REPLY_BOUND, unchecked_reply_bytes, with_bounded_reply};
 pub(super) use resident::ResidentMemory;
 pub(crate) use stage::{Stage, is_read_or_deletion};
 pub(super) use trimmer::{HUGE_PAGE_BYTES, Sizes, Trimmer};

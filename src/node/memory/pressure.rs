@@ -120,11 +120,6 @@ impl Pressure {
     pub(crate) fn is_short(&self) -> bool {
         self.stage >= Stage::Short
     }
-
-    /// Resident bytes, excluding file-backed pages, which the kernel can reclaim by itself.
-    pub(crate) fn taken(&self) -> Option<u64> {
-        Some(gauge::measure())
-    }
 }
 
 #[cfg(test)]

@@ -4,8 +4,7 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
-use super::flushed::FlushedData;
-use super::{Ledger, gauge};
+use super::{Bound, Ledger, gauge};
 use crate::base::limits::{REPLY_UNCHECKED_BYTES, SHORT_REPLY_BYTES};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::pools::Pools;
@@ -26,13 +25,6 @@ const UNCHECKED_REPLY_BYTES_MIN: usize = 4 << 10;
 
 /// Static, because the allocator's hook has no other way to the limit.
 static LEDGER: OnceLock<Arc<Ledger>> = OnceLock::new();
-
-static FLUSHED: OnceLock<Arc<FlushedData>> = OnceLock::new();
-
-/// Has these tables make room for each large block, on whichever thread allocates it.
-pub(crate) fn free_on_demand(flushed: &Arc<FlushedData>) {
-    FLUSHED.get_or_init(|| Arc::clone(flushed));
-}
 
 pub(super) fn follow(ledger: &Arc<Ledger>) {
     LEDGER.get_or_init(|| Arc::clone(ledger));
@@ -56,8 +48,8 @@ fn purge_if_tight(event: LargeBlock) {
         LargeBlock::WillAllocate(bytes) => (bytes as u64, bytes as u64),
         LargeBlock::Freed(bytes) => (bytes as u64, 0),
     };
-    if let Some((flushed, ledger)) = FLUSHED.get().zip(LEDGER.get()).filter(|_| added > 0) {
-        flushed.make_room(ledger, added);
+    if let Some(ledger) = LEDGER.get().filter(|_| added > 0) {
+        ledger.free_unplanned(added as usize);
     }
     let block_bytes = limit / PURGED_BLOCK_SHARE;
     let tight_above = if bytes >= block_bytes {
@@ -75,9 +67,8 @@ fn purge_if_tight(event: LargeBlock) {
 }
 
 fn can_allocate(bytes: usize) -> bool {
-    let usable = pools().shed_above();
-    let fits = || gauge::measure() + bytes as u64 <= usable;
-    fits() || (gauge::purge() && fits())
+    gauge::measure();
+    LEDGER.get().is_none_or(|it| it.make_room(bytes, Bound::Process(it.pools().shed_above())))
 }
 
 /// How large the replies of a pass may grow before free memory is checked. Many passes can be

@@ -33,7 +33,6 @@ use self::status::{ApplyStatus, NetStatus, RaftStatus};
 use crate::level::Level;
 use crate::node::host::stalls::CoreLoads;
 use crate::node::memory::Ledger;
-use crate::node::memory::flushed::FlushedData;
 use crate::sys;
 
 pub(crate) struct Shared {
@@ -54,7 +53,6 @@ pub(crate) struct Shared {
 
     // Memory.
     pub(crate) ledger: Arc<Ledger>,
-    pub(crate) flushed: Arc<FlushedData>,
 
     // Statistics.
     pub(crate) observed: Observed,
@@ -76,7 +74,6 @@ impl Shared {
             keepalive: Keepalive::default(),
             refusals: Refusals::default(),
             ledger: Ledger::new(u64::MAX),
-            flushed: Arc::default(),
             observed: Observed::default(),
             core_loads: CoreLoads::default(),
             full_reports: FullReports::default(),

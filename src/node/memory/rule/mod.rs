@@ -119,7 +119,7 @@ pub(crate) enum Source {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Remedy {
-    /// Free what nobody depends on.
+    /// Free spare buffers and other [expendable](super::expendable) memory.
     Spare,
     /// Shrink a cache by what slow clients hold.
     Cache,

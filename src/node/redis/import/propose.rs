@@ -18,7 +18,7 @@ use crate::engine::export::rdb::file::PART_BYTES;
 use crate::engine::state::import::{Import, Position, Reached, Unit};
 use crate::engine::types::string::compression::LOAD_WAIT;
 use crate::level::Level;
-use crate::node::memory::gauge;
+use crate::node::memory::{Bound, gauge};
 use crate::node::shared::mail::payloads::transfer::Units;
 use crate::node::shared::mail::{Mailbox, Proposal, ToNet};
 use crate::node::shared::random_id;
@@ -248,7 +248,7 @@ impl Proposer {
                     && it.commands * sessions < IMPORT_WINDOW_COMMANDS
                     && gauge::in_use() + it.growth * sessions as u64 <= in_use_max
         })?;
-        if gauge::exceeds(in_use_max) {
+        if !self.shared.ledger.make_room(growth as usize, Bound::Limit) {
             return Err(periodic.out_of_memory(gauge::in_use() + growth));
         }
         // The first unit of a snapshot deletes the old data.

@@ -134,7 +134,7 @@ fn flushes(EngineReport { history, flushes, .. }: &EngineReport, view: &NodeView
 
 /// What this node alone knows about backups and cold starts.
 fn backups(view: &NodeView<'_>) -> Fields {
-    let is_skipping = view.shared.jobs.kept_snapshot.lock().is_skipping
+    let is_skipping = view.shared.ledger.kept_snapshot.lock().is_skipping
         && view.number("raft.snapshot-interval") > 0;
     let mut all = fields![("health_on_total_loss", view.settings.get("on-total-loss"))];
     let known = view.shared.jobs.backups.lock();

@@ -205,11 +205,11 @@ fn log(raft: &RaftReport, engine: &EngineReport) -> Fields {
 }
 
 fn snapshot(raft: &RaftReport, view: &NodeView<'_>) -> Fields {
-    let store = view.shared.jobs.kept_snapshot.lock();
+    let store = view.shared.ledger.kept_snapshot.lock();
     let kept = store.complete.as_ref();
     let flushed = kept.iter().flat_map(|kept| {
         let numbers = kept.databases.iter().map(|it| it.number);
-        numbers.filter(|it| view.shared.flushed.is_flushed_after(*it, kept.index.0))
+        numbers.filter(|it| view.shared.ledger.flushed.is_flushed_after(*it, kept.index.0))
     });
     let flushed = Vec::from_iter(flushed.map(|it| format!("db{it}")));
     let snapshots = &raft.snapshots;

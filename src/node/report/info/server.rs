@@ -121,7 +121,7 @@ pub(crate) fn persistence(sources: &Sources<'_>) -> Fields {
         ("module_fork_in_progress", 0),
         ("module_fork_last_cow_size", 0),
     ];
-    for (number, listing) in sources.view.shared.flushed.list().into_iter().enumerate() {
+    for (number, listing) in sources.view.shared.ledger.flushed.list().into_iter().enumerate() {
         let facts = listing.facts;
         let record = fields![
             ("db", facts.database),

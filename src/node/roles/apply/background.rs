@@ -50,7 +50,7 @@ impl Background {
         let settings = Live::new(settings);
         let mut replicas = Feeds::new(settings.client_output_buffer_limit.replica);
         replicas.modules = settings.replica_modules;
-        replicas.flushed = Arc::clone(&shared.flushed);
+        replicas.flushed = Arc::clone(&shared.ledger.flushed);
         replicas.window_bytes = ledger.pools().replica_window();
         Self {
             snapshot: None,
@@ -172,7 +172,7 @@ impl Background {
             }
             self.replicas.end_snapshot(keyspace, "its snapshot exceeded the copy-on-write limit");
             self.digests.abort(keyspace, outbox);
-            self.periodic.abort(keyspace, &outbox.shared.jobs.kept_snapshot);
+            self.periodic.abort(keyspace, &outbox.shared.ledger.kept_snapshot);
         }
     }
 

@@ -82,7 +82,7 @@ use crate::net::frame::Finding;
 use crate::node::host::clock::{nanoseconds, unix_micros, unix_seconds};
 use crate::node::host::panics;
 use crate::node::host::signals;
-use crate::node::memory::Charge;
+use crate::node::memory::{Charge, Expendable};
 use crate::node::sharding::Local;
 use crate::node::sharding::migration::Duties;
 use crate::node::sharding::strays::Strays;
@@ -166,7 +166,7 @@ impl ApplyRole {
         let node = Arc::clone(&shared);
         engine.keyspace.set_flush_sink(move |keyspace, database, table| {
             let table = table.map(|it| (it, node.shards.own.get().map(|it| it.saved_slots())));
-            node.flushed.add((keyspace, &node.ledger), database, table);
+            node.ledger.flushed.add((keyspace, &node.ledger), database, table);
         });
         Self {
             inbox,
@@ -224,7 +224,7 @@ impl ApplyRole {
             self.background.periodic.set_now(interval, &self.shared.lifecycle, now.monotonic_ms);
             let (keyspace, keeps) =
                 (&self.machine.engine.keyspace, interval != SnapshotInterval::Never);
-            self.shared.flushed.tick(keyspace, &self.shared.ledger, keeps, now.monotonic_ms);
+            self.shared.ledger.flushed.tick(keyspace, &self.shared.ledger, keeps, now.monotonic_ms);
         }
         self.usage.now_ms = now.monotonic_ms;
         self.hotkeys.set_now(now, log_ms);
@@ -241,7 +241,8 @@ impl ApplyRole {
         self.shared.ledger.set_unused_maxmemory(maxmemory.saturating_sub(engine.keyspace.memory()));
         self.shared.apply.protected_bytes.store(engine.keyspace.protected_bytes(), Relaxed);
         self.scratch_charge.set(engine.scratch_bytes());
-        if self.scratch_charge.bytes() > 0 && self.shared.ledger.excess(Pool::Scratch) > 0 {
+        let held = self.scratch_charge.bytes();
+        if held > 0 && self.shared.ledger.must_free(Expendable::Caches, held, 0) {
             engine.shed_scratch();
         }
     }
@@ -368,7 +369,7 @@ impl ApplyRole {
         if has_freed {
             self.shared.apply.is_freeing.store(keyspace.has_condemned(), Relaxed);
         }
-        has_freed | self.shared.flushed.free_some()
+        has_freed | self.shared.ledger.flushed.free_some()
     }
 
     #[inline]
@@ -676,7 +677,7 @@ impl ApplyRole {
         self.background.interrupt(keyspace);
         self.background.periodic.is_due = false;
         keyspace.flush_all();
-        self.shared.flushed.release_all();
+        self.shared.ledger.flushed.release_all();
         while self.free_some() {}
         crate::sys::give_memory_back();
     }

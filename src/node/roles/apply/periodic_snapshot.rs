@@ -1,4 +1,4 @@
-//! Builds the [kept snapshot](crate::node::shared::status::kept_snapshot) at each interval, in
+//! Builds the [kept snapshot](crate::node::memory::kept_snapshot) at each interval, in
 //! small pieces between entries. Any other job that needs the snapshot iterator makes it start
 //! over.
 
@@ -12,11 +12,11 @@ use crate::config::SnapshotInterval;
 use crate::engine::base::pools::Pool::Replication;
 use crate::engine::export::rdb::facts::Database;
 use crate::engine::keyspace::Keyspace;
-use crate::node::memory::Ledger;
 use crate::node::memory::flushed::unplanned_bytes_max;
+use crate::node::memory::kept_snapshot::{KeptSnapshot, Snapshot, Store};
+use crate::node::memory::{Bound, Expendable, Ledger};
 use crate::node::shared::Shared;
 use crate::node::shared::lifecycle::Lifecycle;
-use crate::node::shared::status::kept_snapshot::{KeptSnapshot, Snapshot, Store};
 use crate::numbers::Millis;
 use crate::snapshot::{WriteProgress, Writer};
 
@@ -102,8 +102,8 @@ impl PeriodicSnapshot {
         };
         let progress = writer.write_some(&mut machine.engine, SNAPSHOT_PIECE_BYTES);
         let (keyspace, store) =
-            (&mut machine.engine.keyspace, &mut *shared.jobs.kept_snapshot.lock());
-        // The raft role drops the draft if the memory is needed.
+            (&mut machine.engine.keyspace, &mut *shared.ledger.kept_snapshot.lock());
+        // The draft is dropped if its memory is needed.
         let Some(draft) = &mut store.draft else {
             self.end(keyspace, store);
             return true;
@@ -114,7 +114,7 @@ impl PeriodicSnapshot {
         }
         let missing = writer.estimated_bytes().saturating_sub(draft.charge.bytes());
         let is_in_use = self.now_ms < store.in_use_until_ms;
-        if store.is_automatic && !is_small(&shared.ledger, draft.charge.bytes()) {
+        if store.is_automatic && !is_nearly_free(&shared.ledger, draft.charge.bytes(), 0) {
             self.end(keyspace, store);
         } else if progress == WriteProgress::Complete && is_in_use {
             store.draft = None;
@@ -136,7 +136,7 @@ impl PeriodicSnapshot {
     }
 
     fn begin(&mut self, machine: &mut StateMachine, shared: &Shared, spare_bytes: usize) -> bool {
-        let (index, store) = (machine.applied_index(), &mut *shared.jobs.kept_snapshot.lock());
+        let (index, store) = (machine.applied_index(), &mut *shared.ledger.kept_snapshot.lock());
         store.draft = None;
         if self.now_ms < store.in_use_until_ms {
             return false;
@@ -156,7 +156,8 @@ impl PeriodicSnapshot {
                     loss.place()
                 );
             }
-            _ if store.is_automatic && !is_nearly_free(&shared.ledger, keyspace.memory()) => {
+            // A snapshot is seldom larger than its data.
+            _ if store.is_automatic && !is_nearly_free(&shared.ledger, 0, keyspace.memory()) => {
                 store.complete = None;
                 if !std::mem::replace(&mut self.is_too_large, true) {
                     log::info!(
@@ -197,22 +198,18 @@ impl PeriodicSnapshot {
         self.interrupt(keyspace);
         (self.is_due, self.ended_ms) = (false, self.now_ms);
         if let Some(draft) = store.draft.take() {
-            store.warn("skipping", draft.index);
-            draft.release();
+            store.discard("skipping", draft);
         }
     }
 }
 
 fn fits(ledger: &Ledger, bytes: usize) -> bool {
     let free = ledger.pools().size(Replication) as usize / FREE_SHARE;
-    ledger.admits(Replication, free + bytes)
+    ledger.make_room(free + bytes, Bound::Pool(Replication))
 }
 
-fn is_small(ledger: &Ledger, bytes: usize) -> bool {
-    bytes <= unplanned_bytes_max(ledger) && bytes <= ledger.unused_maxmemory()
-}
-
-/// A snapshot is seldom larger than its data.
-fn is_nearly_free(ledger: &Ledger, data_bytes: usize) -> bool {
-    is_small(ledger, data_bytes) && ledger.is_plentiful(data_bytes as u64)
+/// Whether an automatic snapshot that has `held` bytes may grow by `bytes`.
+fn is_nearly_free(ledger: &Ledger, held: usize, bytes: usize) -> bool {
+    held + bytes <= unplanned_bytes_max(ledger)
+        && !ledger.must_free(Expendable::AutomaticSnapshot, held + bytes, bytes)
 }

@@ -21,7 +21,7 @@ use crate::engine::base::reservations::Readiness;
 use crate::engine::handlers::context::node_memory::MemoryHooks;
 use crate::engine::keyspace::{DefragCursor, Keyspace};
 use crate::node::memory::rule::timers::{CHECK_MS, RELEASE_MS, STALL_MS};
-use crate::node::memory::{Stage, TRANSIENT_POOLS, gauge};
+use crate::node::memory::{Bound, TRANSIENT_POOLS, gauge};
 use crate::node::shared::status::long_script::{Overseer, with_overseer};
 use crate::numbers::Millis;
 use crate::raft::types::EntryBody;
@@ -114,20 +114,13 @@ fn unused_bytes(keyspace: &Keyspace) -> u64 {
 fn before_allocation(bytes: usize) {
     thread_local!(static FAILED: Cell<Option<Instant>> = const { Cell::new(None) });
     with_overseer(|core| {
-        let ledger = &core.shared.ledger;
-        core.shared.flushed.make_room(ledger, bytes as u64);
-        core.shared.jobs.kept_snapshot.make_room(ledger, bytes as u64);
-        let pools = ledger.pools();
-        if ledger.stage_with(bytes as u64) < Stage::Exhausted {
+        let (ledger, pools) = (&core.shared.ledger, core.shared.ledger.pools());
+        if ledger.make_room(bytes, Bound::Process(pools.shed_above())) {
             return;
         }
-        gauge::purge();
         let lent: u64 = TRANSIENT_POOLS.into_iter().map(|it| ledger.borrowed(it)).sum();
         // A command may announce each element that it adds, and must not wait in vain for each.
-        if lent < pools.step()
-            || ledger.stage_with(bytes as u64) < Stage::Exhausted
-            || FAILED.get().is_some_and(|at| !has_passed(at, STALL_MS))
-        {
+        if lent < pools.step() || FAILED.get().is_some_and(|at| !has_passed(at, STALL_MS)) {
             return;
         }
         ledger.set_wanted(bytes as u64);
@@ -145,9 +138,9 @@ impl Reclaimer {
     }
 
     fn check(&mut self, core: &mut Overseer, keyspace: &mut Keyspace, expected_bytes: u64) {
-        core.shared.flushed.make_room(&core.shared.ledger, expected_bytes);
-        core.shared.jobs.kept_snapshot.make_room(&core.shared.ledger, expected_bytes);
-        let (pools, in_use) = (core.shared.ledger.pools(), gauge::measure());
+        let pools = core.shared.ledger.pools();
+        core.shared.ledger.make_room(expected_bytes as usize, Bound::Process(pools.shed_above()));
+        let in_use = gauge::measure();
         // This starts early, because a cache refuses writes once its memory is exhausted.
         let threshold = pools.shed_above().saturating_sub(expected_bytes.max(pools.step()));
         if in_use <= threshold {

@@ -1,21 +1,16 @@
-//! The raft role's part in the [kept snapshot](crate::node::shared::status::kept_snapshot): it
-//! compacts the log up to it, frees it when memory is needed, and sends it to joining members. For
-//! those it takes the apply role's place in a round of
-//! [`crate::node::cluster::snapshots::outgoing`].
+//! The raft role's part in the [kept snapshot](crate::node::memory::kept_snapshot): it compacts the
+//! log up to it, and sends it to joining members. For those it takes the apply role's place in a
+//! round of [`crate::node::cluster::snapshots::outgoing`].
 
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::member::MemberState;
 use crate::base::limits::LOG_DROP_ENTRIES;
 use crate::config::SnapshotInterval;
-use crate::engine::base::pools::Pool::Replication;
+use crate::node::memory::kept_snapshot::{KeptSnapshot, Snapshot};
 use crate::node::shared::Shared;
 use crate::node::shared::mail::{MakingNews, MakingOrder};
-use crate::node::shared::status::kept_snapshot::{KeptSnapshot, Snapshot};
 use crate::numbers::{Index, MemberId, Millis};
-
-/// The snapshot is dropped once less than this share of the replication pool is free, as a divisor.
-const FREE_SHARE_MIN: usize = 6;
 
 /// The log is compacted this long after an automatic snapshot. A follower does not know what the
 /// others lack, and may become their leader.
@@ -38,22 +33,11 @@ struct Round {
 
 impl MemberState {
     pub(super) fn tick_kept_snapshot(&mut self, shared: &Shared, interval: SnapshotInterval) {
-        // The apply role may be asleep, or busy with a long entry.
-        shared.flushed.make_room(&shared.ledger, 0);
-        let (ledger, store) = (&shared.ledger, &mut *shared.jobs.kept_snapshot.lock());
+        let mut store = shared.ledger.kept_snapshot.lock();
         if interval == SnapshotInterval::Never {
             (store.complete, store.draft) = (None, None);
         }
         store.is_automatic = interval == SnapshotInterval::Automatic;
-        store.give_way(ledger, 0);
-        let free_min = ledger.pools().size(Replication) as usize / FREE_SHARE_MIN;
-        if (store.draft.is_some() || store.complete.is_some())
-            && !ledger.admits(Replication, free_min)
-            && let Some(dropped) = store.draft.take().or_else(|| store.complete.take())
-        {
-            store.warn("dropping", dropped.index);
-            dropped.release();
-        }
         let first = self.raft.first_index();
         let mut indexes = store.complete.iter().chain(&store.draft).map(|it| it.index);
         self.outgoing.kept_index =
@@ -64,6 +48,8 @@ impl MemberState {
         if let Some(kept) = store.complete.as_ref().filter(|it| it.index >= first && is_settled(it))
         {
             let through = kept.index.min(Index(first.0 + LOG_DROP_ENTRIES));
+            // While it is locked, no other thread can free a snapshot.
+            drop(store);
             // A follower that was away briefly must not need a snapshot because of this one.
             let peers = self.raft.status().peers;
             let matched = peers.iter().map(|it| it.match_index).filter(|it| it.next() >= first);

@@ -9,7 +9,7 @@ use super::member::MemberState;
 use crate::engine::base::ceiling::MemoryReport;
 use crate::engine::base::pools::Pool;
 use crate::node::memory::rule::CACHE_SHARE;
-use crate::node::memory::{DataCap, Limits, Pressure};
+use crate::node::memory::{DataCap, Limits, Pressure, gauge};
 use crate::node::shared::Shared;
 use crate::node::shared::status::ApplyStatus;
 use crate::numbers::{Index, Millis};
@@ -123,7 +123,7 @@ impl MemoryWatch {
         member.compact_at_rest(log_budget, data_bytes, applied);
         // With many keys it is expensive to involve all cores, so that needs a lot to free.
         let expected = 2 * (data_bytes + member.raft.log_bytes()) as u64;
-        if self.pressure.taken().is_some_and(|taken| taken > expected) {
+        if gauge::measure() > expected {
             shared.raft.memory_returns.fetch_add(1, Ordering::Relaxed);
         } else {
             sys::give_memory_back();

@@ -309,7 +309,7 @@ impl RaftRole {
             worked |= member.send_snapshots(
                 ring,
                 &self.apply,
-                &self.shared.jobs.kept_snapshot,
+                &self.shared.ledger.kept_snapshot,
                 timeout_ms,
                 now_ms,
             );
@@ -373,7 +373,7 @@ impl RaftRole {
                     body: Body::AppendRequest { entries, .. }, ..
                 }) if !entries.is_empty()
                     && self.pool.apply_lags(&member.raft, log_budget, &self.shared.apply)
-                    && !self.pool.has_room(&member.raft, &self.shared.ledger) => {}
+                    && !self.pool.accepts_entries(&member.raft, &self.shared.ledger) => {}
                 LinkEvent::Message(message @ Message { body: Body::TimeoutNow, .. }) => {
                     self.takeover.on_timeout_now(&mut member.raft, message, now_ms);
                 }

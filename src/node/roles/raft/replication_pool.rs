@@ -15,7 +15,7 @@ use super::member::MemberState;
 use crate::base::limits::{APPLY_LAG_MAX, SNAPSHOT_WINDOW_BYTES};
 use crate::engine::base::pools::Pool::Replication;
 use crate::net::ring::Ring;
-use crate::node::memory::{Charge, Ledger, Stage, gauge};
+use crate::node::memory::{Bound, Charge, Expendable, Ledger};
 use crate::node::shared::Shared;
 use crate::node::shared::mail::{Mailbox, SnapshotOrder, ToApply};
 use crate::node::shared::status::ApplyStatus;
@@ -40,12 +40,12 @@ impl ReplicationPool {
 
     /// Whether a follower may add to its unapplied entries. It must ask for each message, because a
     /// tick's worth can be tens of megabytes.
-    pub(crate) fn has_room(&mut self, raft: &Raft, ledger: &Ledger) -> bool {
+    pub(crate) fn accepts_entries(&mut self, raft: &Raft, ledger: &Ledger) -> bool {
         self.charge(raft);
         // A backlog makes a store short one step before its memory is exhausted. The other step is
         // for the messages that have already arrived.
-        ledger.room(Replication) > 0
-            && ledger.stage_with(2 * ledger.pools().step()) < Stage::Exhausted
+        let threshold = ledger.pools().shed_above() - 2 * ledger.pools().step();
+        ledger.make_room(0, Bound::Process(threshold)) && ledger.room(Replication) > 0
     }
 
     /// Whether the apply role is so far behind that clients should wait.
@@ -74,11 +74,10 @@ impl ReplicationPool {
             + outgoing.window_bytes()
             + shared.shards.bus.backlog.bytes();
         self.charge(raft);
-        let room = ledger.room(Replication);
-        // The last third lets the rest of the pool grow until the log has made way.
-        let available = raft.log_bytes().saturating_add(room);
-        self.log_bytes_max = (available / 3 * 2).max(pools.transfer_floor());
-        links.limit_attachments(room, pools.attachments_floor());
+        // The apply role may be asleep, or busy with a long entry.
+        ledger.make_room(0, Bound::Process(pools.shed_above()));
+        self.log_bytes_max = ledger.kept_below(Expendable::Log, raft.log_bytes(), 0);
+        links.limit_attachments(ledger.room(Replication), pools.attachments_floor());
         outgoing.is_exhausted = shared.raft.is_memory_exhausted.load(Relaxed);
     }
 }
@@ -98,9 +97,8 @@ pub(super) fn make_room_for_snapshot(
     // Loaded data is larger than its chunks, so only the start can be compared with the old size.
     let window = SNAPSHOT_WINDOW_BYTES as u64;
     let expected = if arrived < window { old + window } else { window };
-    shared.jobs.kept_snapshot.make_room(&shared.ledger, expected);
-    let fits = || shared.ledger.stage_with(expected) == Stage::Ample;
-    if !(fits() || gauge::purge() && fits()) && member.raft.discard_state(state) {
+    let bound = Bound::Process(shared.ledger.pools().lend_below());
+    if !shared.ledger.make_room(expected as usize, bound) && member.raft.discard_state(state) {
         log::warn!(
             "discarding {} MB of outdated data to make room for the snapshot at index {}; this \
              node serves no data until it has loaded a snapshot",

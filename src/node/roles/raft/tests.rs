@@ -85,10 +85,10 @@ fn a_backlog_stops_between_ticks_and_before_it_makes_a_store_short() {
         let payload = Payload::new(value);
         let taken = (1..=256).take_while(|&ticket| {
             IN_USE.store(others_mb * MB + raft.log_bytes() as u64, Ordering::Relaxed);
-            let has_room = pool.has_room(&raft, &ledger);
+            let is_accepted = pool.accepts_entries(&raft, &ledger);
             raft.submit(0, Ticket(ticket), payload.clone());
             raft.take_output();
-            has_room
+            is_accepted
         });
         assert_eq!(taken.count(), backlog_mb, "with {others_mb} MB");
     }

@@ -2,7 +2,6 @@
 
 use super::backups::Backups;
 use super::importing::Importing;
-use super::kept_snapshot::KeptSnapshot;
 use super::long_script::LongScript;
 
 /// The progress of long-running work, and the requests that steer it.
@@ -10,6 +9,5 @@ use super::long_script::LongScript;
 pub(crate) struct Jobs {
     pub(crate) importing: Importing,
     pub(crate) backups: Backups,
-    pub(crate) kept_snapshot: KeptSnapshot,
     pub(crate) long_script: LongScript,
 }

@@ -8,7 +8,6 @@ pub(crate) mod defrag_status;
 pub(crate) mod full_reports;
 pub(crate) mod importing;
 pub(crate) mod jobs;
-pub(crate) mod kept_snapshot;
 pub(crate) mod long_script;
 pub(crate) mod room_status;
 pub(crate) mod state;

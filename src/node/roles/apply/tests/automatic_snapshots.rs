@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use super::*;
+use crate::node::memory::Bound;
 use crate::node::shared::status::state::NodeState;
 
 /// A node of 256 MiB that has taken a snapshot of entry 1 in minute 3.
 fn start() -> Bench {
     let mut bench = Bench::with_ledger(Ledger::with_gauge(256 << 20, || 64 << 20));
     bench.role.shared.lifecycle.set_state(NodeState::Up);
-    bench.role.shared.jobs.kept_snapshot.lock().is_automatic = true;
+    bench.role.shared.ledger.kept_snapshot.lock().is_automatic = true;
     bench.send(writes(1, 10, b"v"));
     assert_eq!([2, 3].map(|minute| bench.kept_at(minute)), [None, Some(1)]);
     bench
@@ -26,7 +27,7 @@ impl Bench {
     fn kept_at(&mut self, minute: u64) -> Option<u64> {
         self.role.set_now(Now { monotonic_ms: minute * 60_000, unix_ms: 0 });
         self.settle();
-        let store = self.role.shared.jobs.kept_snapshot.lock();
+        let store = self.role.shared.ledger.kept_snapshot.lock();
         assert_eq!(store.skipped, 0);
         store.complete.as_ref().map(|it| it.index.0)
     }
@@ -37,7 +38,7 @@ fn a_flush_does_not_stop_it() {
     let mut bench = start();
     bench.send(flush(2, 0));
     bench.send(writes(3, 20, b"new"));
-    assert!(bench.role.shared.flushed.is_flushed_after(0, 1));
+    assert!(bench.role.shared.ledger.flushed.is_flushed_after(0, 1));
     assert_eq!(bench.kept_at(20), Some(3));
 }
 
@@ -59,15 +60,12 @@ fn it_is_kept_only_for_data_of_up_to_an_eighth_of_the_limit() {
 }
 
 #[test]
-fn its_memory_is_promised_to_the_pools_and_freed_before_a_large_allocation() {
+fn it_is_freed_for_a_large_allocation_but_not_for_optional_work() {
     let mut bench = start();
-    let shared = Arc::clone(&bench.role.shared);
-    let (ledger, kept) = (&shared.ledger, &shared.jobs.kept_snapshot);
-    let room = ledger.room(Pool::Clients);
-    kept.lock().give_way(ledger, 0);
-    assert_eq!(ledger.room(Pool::Clients), room + kept.lock().complete_bytes());
-    kept.make_room(ledger, 10 << 20);
+    let ledger = Arc::clone(&bench.role.shared.ledger);
+    assert!(ledger.make_room(10 << 20, Bound::Limit));
+    assert!(ledger.make_room(100 << 20, Bound::Pool(Pool::Replication)));
     assert_eq!(bench.kept_at(4), Some(1));
-    kept.make_room(ledger, 100 << 20);
-    assert_eq!((bench.kept_at(5), ledger.room(Pool::Clients)), (None, room));
+    assert!(ledger.make_room(100 << 20, Bound::Limit));
+    assert_eq!((bench.kept_at(5), ledger.used(Pool::Replication)), (None, 0));
 }

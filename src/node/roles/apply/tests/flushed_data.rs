@@ -4,6 +4,7 @@ use super::*;
 use crate::engine::base::settings::DatabaseSetting;
 use crate::engine::export::rdb::FileWriter;
 use crate::engine::testing::words;
+use crate::node::memory::Bound;
 
 /// A node of 256 MiB. The process may grow by 32 MiB for flushed tables.
 fn start() -> Bench {
@@ -32,7 +33,7 @@ impl Bench {
     fn tables_after(&mut self, minutes: u64) -> Vec<(u8, usize)> {
         let monotonic_ms = self.role.gate.now_ms + 1 + minutes * 60_000;
         self.role.set_now(Now { monotonic_ms, unix_ms: 0 });
-        let all = self.role.shared.flushed.list();
+        let all = self.role.shared.ledger.flushed.list();
         all.iter().map(|it| (it.facts.database, it.facts.counts.keys)).collect()
     }
 }
@@ -46,7 +47,8 @@ fn each_flush_is_kept_for_its_own_hour_unless_snapshots_are_off() {
     bench.run_in(0, &["MSET a 1 b 1", "FLUSHALL", "SET c 1", "FLUSHALL"]);
     bench.run_in(0, &["FLUSHALL"]);
     assert_eq!(bench.tables_after(0), [(0, 2), (1, 1)]);
-    let kinds = Vec::from_iter(bench.role.shared.flushed.list().iter().map(|it| it.kind().name()));
+    let kinds =
+        Vec::from_iter(bench.role.shared.ledger.flushed.list().iter().map(|it| it.kind().name()));
     assert_eq!(kinds, ["flushall", "flushdb"]);
     assert_eq!(bench.tables_after(59), [(0, 2)]);
     assert_eq!(bench.tables_after(1), []);
@@ -90,7 +92,7 @@ fn new_data_soon_takes_their_place_starting_with_a_cache() {
     assert_eq!(bench.tables_after(0), [(1, 1), (0, 1)]);
     bench.grow(1, 3);
     assert_eq!(bench.tables_after(0), [(0, 1)], "maxmemory is exceeded by a sixteenth");
-    assert_eq!(bench.role.shared.flushed.list()[0].tables, 2);
+    assert_eq!(bench.role.shared.ledger.flushed.list()[0].tables, 2);
 }
 
 #[test]
@@ -99,13 +101,13 @@ fn a_large_allocation_frees_them_and_aborts_their_download() {
     bench.grow(0, 1);
     bench.run_in(0, &["FLUSHALL"]);
     let shared = Arc::clone(&bench.role.shared);
-    let flush = shared.flushed.open(2).unwrap();
+    let flush = shared.ledger.flushed.open(2).unwrap();
     let mut writer = FileWriter::of_flush(&mut bench.role.machine.engine, flush);
-    shared.flushed.make_room(&shared.ledger, 100 << 20);
+    assert!(shared.ledger.make_room(100 << 20, Bound::Limit));
     assert_eq!(bench.tables_after(0), [(0, 1)]);
-    shared.flushed.make_room(&shared.ledger, 150 << 20);
+    assert!(shared.ledger.make_room(150 << 20, Bound::Limit));
     assert_eq!(bench.tables_after(0), []);
-    assert!(!shared.flushed.free_some(), "they were freed at once");
+    assert!(!shared.ledger.flushed.free_some(), "they were freed at once");
     let keyspace = &mut bench.role.machine.engine.keyspace;
     assert!((0..9).all(|_| writer.next_piece(keyspace, 4096).is_some()) && writer.is_aborted());
 }

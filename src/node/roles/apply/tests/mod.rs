@@ -336,7 +336,7 @@ fn flushed_data_is_freed_without_further_entries() {
     let mut batch = Batch::default();
     batch.push(id("flushall"), 0, &[]);
     bench.send(theirs(2, &batch));
-    let flushed = Arc::clone(&bench.role.shared.flushed);
+    let flushed = Arc::clone(&bench.role.shared.ledger.flushed);
     flushed.release_all();
     assert!((0..10).all(|_| flushed.free_some()), "all at once would be a pause");
     bench.settle();

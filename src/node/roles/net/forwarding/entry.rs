@@ -285,9 +285,9 @@ impl Forwarding {
         };
         if let Some(cause) = cause {
             let merged = if must_reserve { plain.expected_merge_bytes(env) } else { 0 };
-            let wanted = if bytes > FREE_BYTES { bytes + merged } else { merged.max(1) };
-            plain.wanted_bytes = wanted;
-            loans::borrow(ring, client, wanted, env).then_some(()).ok_or(cause)?;
+            plain.wanted_bytes = if bytes > FREE_BYTES { bytes + merged } else { merged.max(1) };
+            let loan = loans::ask(ring, client, env).ok_or(cause)?;
+            client.plain.as_mut().ok_or(cause)?.loan = Some(loan);
         }
         let Some(plain) = &mut client.plain else { return Ok(()) };
         plain.large.is_active |= is_large;

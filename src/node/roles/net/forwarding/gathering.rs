@@ -12,12 +12,12 @@ use std::collections::VecDeque;
 use crate::base::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::engine::base::pools::Pool;
 use crate::net::ring::{Connection, Ring};
-use crate::node::memory::gauge;
+use crate::node::memory::Bound;
+use crate::node::memory::rule::FREE_BYTES;
 use crate::node::memory::rule::timers::STALL_MS;
-use crate::node::memory::rule::{Ask, Decision, Demand, FREE_BYTES, decide};
 use crate::node::roles::net::client::Client;
 use crate::node::roles::net::env::Env;
-use crate::node::roles::net::memory::pool::{ADMITTED_BYTES_MIN, SMALL_CLIENT_BYTES};
+use crate::node::roles::net::memory::pool::{ADMITTED_BYTES_MIN, SMALL_CLIENT_BYTES, is_granted};
 use crate::numbers::Millis;
 
 use super::loans;
@@ -51,7 +51,7 @@ impl Gathering {
     /// Whether another client may [reserve](Self::reserve) memory.
     pub(crate) fn has_room(&self, env: &Env) -> bool {
         let reserved = self.reservations * self.recent_bytes.max(CLIENT_OUTPUT_SOFT_BYTES);
-        is_granted(2 * env.mailboxes.nets.len() * reserved, 0, env)
+        is_granted(2 * env.mailboxes.nets.len() * reserved, env)
     }
 
     pub(super) fn reserve(&mut self) {
@@ -115,14 +115,14 @@ impl Gathering {
     /// Ends the wait of a client that has gathered `bytes`, if it can borrow enough for more.
     #[cold]
     fn skip_queue(&mut self, ring: &Ring, client: &mut Client, bytes: usize, env: &Env) {
-        let (Some(plain), modest) = (&client.plain, loans::modest_bytes(env)) else { return };
+        let (Some(plain), modest) = (&mut client.plain, loans::modest_bytes(env)) else { return };
         let is_modest = bytes.max(plain.merged_bytes.unwrap_or(0)) < modest;
-        let wanted = if is_modest { (2 * bytes).clamp(1, modest) } else { 0 };
-        let is_granted = is_modest && loans::borrow(ring, client, wanted, env);
-        if let Some(plain) = &mut client.plain {
-            (plain.wanted_bytes, plain.awaits_turn) = (wanted, !is_granted);
-        }
-        if is_granted {
+        plain.wanted_bytes = if is_modest { (2 * bytes).clamp(1, modest) } else { 0 };
+        if is_modest
+            && let Some(loan) = loans::ask(ring, client, env)
+            && let Some(plain) = &mut client.plain
+        {
+            (plain.loan, plain.awaits_turn) = (Some(loan), false);
             self.waiting.retain(|it| *it != client.connection);
         }
     }
@@ -158,7 +158,7 @@ impl Gathering {
             };
             // A client that does not read is disconnected when the next reply needs its memory.
             if ring.queued_bytes(last.client) > 0
-                && !is_granted(last.bytes, 0, env)
+                && !is_granted(last.bytes, env)
                 && env.now.monotonic_ms < ended_ms + STALL_MS
             {
                 return None;
@@ -171,17 +171,11 @@ impl Gathering {
 
 /// Other clients may be receiving too, so all that they hold counts as held.
 pub(super) fn is_tight(bytes: usize, env: &Env) -> bool {
-    !is_granted(bytes, env.shared.ledger.used(Pool::Clients), env)
-}
-
-fn is_granted(bytes: usize, held: usize, env: &Env) -> bool {
-    let demand = Demand::Client(Ask { bytes, held, ..Ask::default() });
-    decide(&env.shared.ledger.usage(0, 0), demand) != Decision::Wait
+    !is_granted(bytes + env.shared.ledger.used(Pool::Clients), env)
 }
 
 /// Whether the node has the memory to merge replies of this size, which copies them.
 #[inline]
 pub(super) fn can_merge(bytes: usize, env: &Env) -> bool {
-    let usable = || env.shared.ledger.pools().disconnect_above();
-    bytes < ADMITTED_BYTES_MIN || !gauge::exceeds(usable().saturating_sub(bytes as u64))
+    bytes < ADMITTED_BYTES_MIN || env.shared.ledger.make_room(bytes, Bound::Limit)
 }

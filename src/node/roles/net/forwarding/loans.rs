@@ -37,24 +37,17 @@ pub(super) fn modest_bytes(env: &Env) -> usize {
     env.shared.memory_usage(0).modest_bytes()
 }
 
-/// The size of the loan that the client can have for `bytes`, in place of its current one.
-pub(super) fn offer(ring: &Ring, client: &Client, bytes: usize, env: &Env) -> Option<usize> {
-    let (usage, borrowed) = (env.shared.memory_usage(0), client.plain.as_ref()?.borrowed_bytes());
+/// The loan that the rule grants for the client's `wanted_bytes`, in place of its current one.
+#[cold]
+pub(super) fn ask(ring: &Ring, client: &Client, env: &Env) -> Option<Queued<()>> {
+    let (usage, plain) = (env.shared.memory_usage(0), client.plain.as_ref()?);
+    let (bytes, borrowed) = (plain.wanted_bytes, plain.borrowed_bytes());
     // The free memory belongs to the clients that this one overtakes.
     let usage =
         Usage { claimed: usage.threshold, share_used: usage.share_used - borrowed, ..usage };
     let pace = if bytes <= FREE_BYTES { Pace::Fast } else { client.pace_for(ring, bytes) };
     let bytes = bytes.max(usage.modest_bytes() / SMALLEST_SHARE);
     let demand = Demand::Client(Ask { bytes, pace, ..Ask::default() });
-    (decide(&usage, demand) != Decision::Wait).then_some(bytes)
-}
-
-/// Returns whether the client now has a loan of at least `bytes`.
-#[cold]
-pub(super) fn borrow(ring: &Ring, client: &mut Client, bytes: usize, env: &Env) -> bool {
-    let Some((bytes, plain)) = offer(ring, client, bytes, env).zip(client.plain.as_mut()) else {
-        return false;
-    };
-    plain.loan = Some(Queued::new((), bytes, &env.shared.net.pressure.share_bytes));
-    true
+    (decide(&usage, demand) != Decision::Wait)
+        .then(|| Queued::new((), bytes, &env.shared.net.pressure.share_bytes))
 }

@@ -364,8 +364,7 @@ impl Forwarding {
         env: &Env,
     ) -> bool {
         self.awaited(cause).zip(client.plain.as_ref()).is_some_and(|(awaited, plain)| {
-            awaited.lets_pass(plain.needed)
-                || loans::offer(ring, client, plain.wanted_bytes, env).is_some()
+            awaited.lets_pass(plain.needed) || loans::ask(ring, client, env).is_some()
         })
     }
 

@@ -18,8 +18,8 @@ use crate::engine::base::reply::Reply;
 use crate::net::resp::Arguments;
 use crate::net::ring::{Connection, Ring};
 use crate::node::memory::rule::timers::{CHECK_MS, RELEASE_MS, SLOW_MS, STALL_MS, SURVEY_MS};
-use crate::node::memory::rule::{Decision, Demand, FREE_BYTES, Holders, Remedy, decide};
-use crate::node::memory::{Charge, gauge, sockets};
+use crate::node::memory::rule::{Ask, Decision, Demand, FREE_BYTES, Holders, Remedy, decide};
+use crate::node::memory::{Bound, Charge, gauge, sockets};
 use crate::node::roles::net::client::waits::{Cause, Hold};
 use crate::node::roles::net::client::{Client, Clients, Reading};
 use crate::node::roles::net::env::Env;
@@ -115,12 +115,13 @@ impl ClientsPool {
     }
 }
 
-/// Whether clients may take `bytes` more without any being disconnected.
-pub(crate) fn has_room(bytes: usize, env: &Env) -> bool {
-    !exceeds_setting(bytes, env) && env.shared.ledger.admits(Pool::Clients, bytes)
+/// Whether the rule grants free memory to a client that has no place in the queue for grants.
+pub(crate) fn is_granted(bytes: usize, env: &Env) -> bool {
+    let demand = Demand::Client(Ask { bytes, ..Ask::default() });
+    decide(&env.shared.ledger.usage(0, 0), demand) != Decision::Wait
 }
 
-fn exceeds_setting(added: usize, env: &Env) -> bool {
+pub(super) fn exceeds_setting(added: usize, env: &Env) -> bool {
     let total = || env.shared.clients.counters.buffer_bytes.load(Relaxed) + added as u64;
     env.settings.maxmemory_clients.is_some_and(|max| total() > max)
 }
@@ -157,7 +158,7 @@ impl ClientMemory<'_> {
     #[inline]
     pub(crate) fn check_growth(&mut self, ring: &mut Ring) {
         if self.pool.has_grown(ring, self.clients) {
-            self.make_room(ring, None, 0);
+            self.apply_remedies(ring, None, 0);
         }
     }
 
@@ -165,7 +166,7 @@ impl ClientMemory<'_> {
     pub(crate) fn check_growth_of(&mut self, ring: &mut Ring, client: &mut Client) {
         client.recount();
         if self.pool.has_grown(ring, self.clients) {
-            self.make_room(ring, Some(client), 0);
+            self.apply_remedies(ring, Some(client), 0);
         }
     }
 
@@ -180,7 +181,7 @@ impl ClientMemory<'_> {
             };
         self.trim_reused(ring, REUSED_BYTES_MAX);
         ring.charge_orphans();
-        self.make_room(ring, None, 0);
+        self.apply_remedies(ring, None, 0);
     }
 
     /// Makes room for `bytes` that are about to be allocated for a client that is out of the table.
@@ -188,12 +189,12 @@ impl ClientMemory<'_> {
     #[cold]
     pub(crate) fn admit(&mut self, ring: &mut Ring, client: &mut Client, bytes: usize) -> bool {
         client.recount();
-        self.make_room(ring, Some(client), bytes);
+        self.apply_remedies(ring, Some(client), bytes);
         ring.is_live(client.connection)
     }
 
     #[cold]
-    fn make_room(&mut self, ring: &mut Ring, mut asking: Option<&mut Client>, added: usize) {
+    fn apply_remedies(&mut self, ring: &mut Ring, mut asking: Option<&mut Client>, added: usize) {
         self.update_charge(ring);
         if asking.is_none() {
             self.pool.window.adjust(ring, self.clients, self.env);
@@ -214,9 +215,11 @@ impl ClientMemory<'_> {
             self.trim_reused(ring, 0);
             self.update_charge(ring);
             // The gauge takes the unused capacity of new buffers for resident memory.
-            if !gauge::purge() {
-                gauge::measure();
-            }
+            gauge::measure();
+            // A reply is copied as it grows.
+            let usage = self.env.shared.memory_usage(0);
+            let bound = Bound::Process(usage.threshold as u64);
+            self.env.shared.ledger.make_room(added + 2 * usage.claimed, bound);
         }
         let holders = self.survey(ring, asking.as_deref_mut().zip(Some(added)), worst.is_some());
         if worst.is_some() || is_pressing {

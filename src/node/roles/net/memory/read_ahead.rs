@@ -40,7 +40,7 @@ impl ReadAhead {
             Reading::ToWindow => is_window_full(ring, client),
             Reading::ToRoom | Reading::ToLimit => {
                 ring.pace(client.connection);
-                is_at_limit(client, env) || client.reading == Reading::ToRoom && !has_room(env)
+                is_at_limit(client, env) || client.reading == Reading::ToRoom && !may_read_on(env)
             }
             Reading::Stopped | Reading::ToEnd => false,
         };
@@ -96,7 +96,7 @@ impl ReadAhead {
             }
             let is_deadlocked = is_stuck && stalled_ms >= STALL_MS;
             let reading = if is_deadlocked { Reading::ToLimit } else { Reading::ToRoom };
-            if !is_at_limit(client, env) && (is_deadlocked || has_room(env)) {
+            if !is_at_limit(client, env) && (is_deadlocked || may_read_on(env)) {
                 ring.pace(connection);
                 set_reading(ring, client, reading, env);
             } else if is_deadlocked {
@@ -135,8 +135,9 @@ fn is_at_limit(client: &Client, env: &Env) -> bool {
 }
 
 /// Backlogs stop short of the limit, so that the replies to other clients still fit.
-fn has_room(env: &Env) -> bool {
-    pool::has_room(CLIENT_OUTPUT_SOFT_BYTES, env)
+fn may_read_on(env: &Env) -> bool {
+    !pool::exceeds_setting(CLIENT_OUTPUT_SOFT_BYTES, env)
+        && pool::is_granted(CLIENT_OUTPUT_SOFT_BYTES, env)
 }
 
 /// Closes a client whose unprocessed input has reached its limit.

@@ -21,8 +21,8 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::reservations::{Holder, Readiness, Reservation};
 use crate::engine::command::demand::Demand;
 use crate::net::ring::Connection;
+use crate::node::memory::Bound;
 use crate::node::memory::rule::timers::{EVICTION_MS, STALL_MS};
-use crate::node::memory::{Stage, gauge};
 use crate::node::roles::net::client::verdict::{Request, Verdict};
 use crate::node::roles::net::client::waits::{Cause, Hold, Reason, Waits};
 use crate::node::roles::net::client::{Client, Clients, PROGRESS_BYTES, Progress};
@@ -315,7 +315,6 @@ fn next_bytes(client: &Client) -> usize {
 }
 
 fn is_free(bytes: usize, env: &Env) -> bool {
-    let pools = env.shared.ledger.pools();
-    let fits = || Stage::of(pools, gauge::in_use() + bytes as u64, u64::MAX) < Stage::Short;
-    fits() || gauge::purge() && fits()
+    let ledger = &env.shared.ledger;
+    ledger.make_room(bytes, Bound::Process(ledger.pools().short_above(u64::MAX)))
 }

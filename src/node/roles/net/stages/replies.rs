@@ -8,6 +8,7 @@ use crate::engine::command::{Handler, SessionCommand, stat_slot};
 use crate::engine::state::blocked::{Served, WaitEnd};
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands::{self, Wait};
+use crate::node::memory::Bound;
 use crate::node::roles::net::NetRole;
 use crate::node::roles::net::client::pipeline::Room;
 use crate::node::roles::net::client::verdict::{Refusal, Request};
@@ -139,7 +140,7 @@ impl NetRole {
         let shared = reply_buffer::share_if_large(&mut bytes);
         let mut all = PassReplies::new(&bytes, shared.as_ref(), &lent);
         if let Some(len @ REPLY_UNCHECKED_BYTES..) = shared.as_ref().map(|it| it.len())
-            && !self.env.shared.ledger.admits(Pool::Clients, len)
+            && !self.env.shared.ledger.make_room(len, Bound::Pool(Pool::Clients))
         {
             all.share_with_all();
         }

@@ -28,6 +28,7 @@ use super::{applied_index, compaction};
 use crate::base::limits::IDLE_SLEEP_MS;
 use crate::engine::base::pools::Pool::Replication;
 use crate::net::ring::Ring;
+use crate::node::memory::Bound;
 use crate::node::shared::Shared;
 use crate::node::shared::status::ApplyStatus;
 use crate::numbers::Millis;
@@ -140,7 +141,7 @@ impl Pacing {
     fn memory_for_joins(&self, member: &mut MemberState, shared: &Shared) -> Memory {
         let MemberState { raft, outgoing, .. } = member;
         let free_min = shared.ledger.pools().size(Replication) as usize / FREE_SHARE;
-        let is_low = !shared.ledger.admits(Replication, free_min);
+        let is_low = !shared.ledger.make_room(free_min, Bound::Pool(Replication));
         let memory = free_memory(shared);
         let needed = self.joins.iter().map(|it| it.transfer.backlog).max().unwrap_or(0);
         let mut room = memory.room + raft.log_bytes().saturating_sub(needed);

@@ -1,8 +1,8 @@
 //! The periodic snapshot of `raft.snapshot-interval`. The apply role builds it, the raft role sends
 //! it to joining members, and net roles send it to `mayfly backup --snapshot`.
 //!
-//! All of its chunks are here, also while it is being built or sent. The raft role can therefore
-//! free them at any time, even in the middle of a long entry.
+//! All of its chunks are here, also while it is being built or sent. Any thread can therefore
+//! [free them](super::expendable) at any time, even in the middle of a long entry.
 //!
 //! Without a configured interval, snapshots are *automatic*. Nobody has planned memory for those,
 //! so they give way early and without a warning, and neither hold back the log nor serve joins.
@@ -13,9 +13,9 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use super::{Charge, Expendable, Ledger, gauge};
 use crate::engine::export::rdb::facts::Database;
 use crate::level::Level;
-use crate::node::memory::{Charge, Ledger, gauge};
 use crate::numbers::{Index, Millis};
 use crate::raft::types::Payload;
 
@@ -65,10 +65,19 @@ impl KeptSnapshot {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Call it before allocating `bytes` at once, which cannot wait for the raft role's tick.
-    pub(crate) fn make_room(&self, ledger: &Ledger, bytes: u64) {
-        if ledger.dispensable() > 0 {
-            self.lock().give_way(ledger, bytes);
+    /// Drops the snapshots of this kind that are in the way of `bytes` more, the draft first.
+    pub(super) fn give_way(&self, ledger: &Ledger, kind: Expendable, bytes: usize) {
+        let is_automatic = kind == Expendable::AutomaticSnapshot;
+        let store = self.0.try_lock().ok().filter(|it| it.is_automatic == is_automatic);
+        let Some(mut store) = store else { return };
+        let is_in_the_way =
+            |it: &Snapshot, others| ledger.must_free(kind, it.charge.bytes() + others, bytes);
+        if let Some(draft) = store.draft.take_if(|it| is_in_the_way(it, 0)) {
+            store.discard("dropping", draft);
+        }
+        let drafted = store.draft.as_ref().map_or(0, |it| it.charge.bytes());
+        if let Some(complete) = store.complete.take_if(|it| is_in_the_way(it, drafted)) {
+            store.discard("dropping", complete);
         }
     }
 }
@@ -92,19 +101,10 @@ impl Store {
         self.complete.as_ref().map_or(0, |it| it.charge.bytes())
     }
 
-    /// Frees automatic snapshots unless they fit into `maxmemory` together with the data, and
-    /// memory stays plentiful with `bytes` more.
-    pub(crate) fn give_way(&mut self, ledger: &Ledger, bytes: u64) {
-        let mut held = 0;
-        if self.is_automatic {
-            for place in [&mut self.draft, &mut self.complete] {
-                let is_too_large =
-                    |it: &Snapshot| held + it.charge.bytes() > ledger.unused_maxmemory();
-                place.take_if(|it| is_too_large(it) || !ledger.is_plentiful(bytes));
-                held += place.as_ref().map_or(0, |it| it.charge.bytes());
-            }
-        }
-        ledger.set_dispensable(held as u64);
+    /// Frees a snapshot for which there is no memory.
+    pub(crate) fn discard(&mut self, action: &str, snapshot: Snapshot) {
+        self.warn(action, snapshot.index);
+        snapshot.release();
     }
 
     /// Counts and logs a snapshot for which there is no memory, if an interval is configured.
