@@ -1,17 +1,30 @@
-//! A seeded simulation of a node that follows the rule, among fast, slow and stalled clients.
+//! A seeded simulation of a node that follows the rule, among fast, slow and stalled clients. It
+//! may also keep expendable memory, and run requests that cannot wait.
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, LazyLock};
 
 use super::timers::{SLOW_MS, STALL_MS, SURVEY_MS};
 use super::*;
 use crate::base::random::Random;
-use crate::numbers::Millis;
+use crate::level::Level;
+use crate::node::memory::kept_snapshot::Snapshot;
+use crate::node::memory::{Bound, Charge, Expendable, Ledger, Limits};
+use crate::numbers::{Index, Millis};
 
 const MIB: usize = 1 << 20;
 const CLIENTS: usize = 2000;
 
 /// Clients start transfers for this long.
 const LOAD_MS: Millis = 8000;
+
+/// The simulated process. Its gauges are plain functions, so only one world can exist at a time.
+static LEDGER: LazyLock<Arc<Ledger>> = LazyLock::new(|| {
+    let in_use = || Pool::ALL.iter().map(|it| LEDGER.used(*it) as u64).sum();
+    Ledger::with_gauges(0, in_use, || FLUSHED_BYTES.load(Relaxed))
+});
+static FLUSHED_BYTES: AtomicU64 = AtomicU64::new(0);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Link {
@@ -47,6 +60,90 @@ struct Tally {
     pauses: usize,
     stalled: usize,
     sacrificed: usize,
+    /// How often each of [`Extras::held`] has given way.
+    freed: [usize; 4],
+}
+
+/// The expendable memory of a world, and the charges that show the rest of it to the ledger.
+struct Extras {
+    is_automatic: bool,
+    log: Charge,
+    caches: Charge,
+    base: Charge,
+    clients: Charge,
+    freed: [usize; 4],
+}
+
+impl Extras {
+    fn new(pools: Pools, is_dense: bool, is_automatic: bool) -> Self {
+        LEDGER.set_limits(Limits { usable: pools.limit(), ..LEDGER.limits() });
+        LEDGER.set_dense(is_dense);
+        LEDGER.kept_snapshot.lock().is_automatic = is_automatic;
+        let [log, caches, base, clients] =
+            [Pool::Replication, Pool::Scratch, Pool::State, Pool::Clients]
+                .map(|it| LEDGER.charge(it));
+        Self { is_automatic, log, caches, base, clients, freed: [0; 4] }
+    }
+
+    /// The sizes of the snapshot, the flushed data, the log and the caches.
+    fn held(&self) -> [usize; 4] {
+        let snapshot = LEDGER.kept_snapshot.lock().complete_bytes();
+        [snapshot, FLUSHED_BYTES.load(Relaxed) as usize, self.log.bytes(), self.caches.bytes()]
+    }
+
+    /// Takes a snapshot and flushes a database, as far as memory is free. A configured snapshot and
+    /// the caches borrow memory.
+    fn fill(&mut self) {
+        let pools = LEDGER.pools();
+        let free = (pools.lend_below() / 8 * 5).saturating_sub(LEDGER.in_use()) as usize;
+        self.caches.set(if self.is_automatic { 0 } else { LEDGER.room(Pool::Scratch) / 2 });
+        let mut charge = LEDGER.charge(Pool::Replication);
+        charge.set(if self.is_automatic { free } else { LEDGER.room(Pool::Replication) / 3 * 2 });
+        let (index, level, databases, chunks) = (Index(1), Level::HIGHEST, Vec::new(), Vec::new());
+        let snapshot = Snapshot { index, level, unix_ms: 0, log_ms: 0, databases, chunks, charge };
+        LEDGER.kept_snapshot.lock().complete = Some(snapshot);
+        FLUSHED_BYTES.store(pools.lend_below().saturating_sub(LEDGER.in_use()) / 8, Relaxed);
+    }
+
+    /// Lets the log and the caches grow up to the ceiling, and runs a request that cannot wait.
+    fn tick(&mut self, random: &mut Random) {
+        let pools = LEDGER.pools();
+        let step = pools.step() as usize;
+        if LEDGER.headroom() >= 2 * step {
+            self.log.set((self.log.bytes() + step / 2).min(pools.log() as usize));
+            self.caches.set(self.caches.bytes() + step / 16);
+        }
+        self.make_room(random.below(pools.size(Pool::Scratch) as usize));
+    }
+
+    /// Does what the ledger and the owners do about an allocation, and checks the outcome.
+    fn make_room(&mut self, bytes: usize) {
+        let (pools, before) = (LEDGER.pools(), self.held());
+        let size = || LEDGER.in_use_with_spare() + bytes as u64;
+        let is_plentiful = size() < pools.lend_below() / 4 * 3;
+        let fits = LEDGER.make_room(bytes, Bound::Process(pools.shed_above()));
+        let [_, flushed, log, caches] = before;
+        let kept = LEDGER.kept_below(Expendable::FlushedData(0), flushed, bytes);
+        FLUSHED_BYTES.store(flushed.min(kept) as u64, Relaxed);
+        assert!(!fits || size() <= pools.shed_above(), "{bytes} do not fit");
+        self.log.set(log.min(LEDGER.kept_below(Expendable::Log, log, 0)));
+        self.caches.set(if LEDGER.must_free(Expendable::Caches, caches, 0) { 0 } else { caches });
+
+        let after = self.held();
+        let automatic = if self.is_automatic { after[0] } else { 0 };
+        assert!(!is_plentiful || after == before, "{before:?} became {after:?} without need");
+        assert!(automatic == 0 || after == before, "the automatic snapshot goes first");
+        assert!(fits || automatic + after[1] == 0, "{after:?} is in the way of {bytes}");
+        assert!(fits || after[0] as u64 <= pools.size(Pool::Replication), "{after:?} is borrowed");
+        (0..4).for_each(|at| self.freed[at] += usize::from(after[at] < before[at]));
+    }
+}
+
+impl Drop for Extras {
+    fn drop(&mut self) {
+        LEDGER.kept_snapshot.lock().complete = None;
+        FLUSHED_BYTES.store(0, Relaxed);
+    }
 }
 
 struct World {
@@ -62,6 +159,7 @@ struct World {
     now_ms: Millis,
     clients: Vec<Client>,
     queue: VecDeque<usize>,
+    extras: Option<Extras>,
     tally: Tally,
 }
 
@@ -90,14 +188,26 @@ impl World {
             paused_ms: 0,
             now_ms: 0,
             queue: VecDeque::new(),
+            extras: None,
             tally: Tally::default(),
         }
     }
 
     fn usage(&self, claimed: usize) -> Usage {
-        let usage = Usage::new(self.pools, self.base - self.cut + self.held, self.held, 0);
+        let (replication, scratch) = (LEDGER.used(Pool::Replication), LEDGER.used(Pool::Scratch));
+        let used = self.base - self.cut + self.held + replication + scratch;
+        let usage = Usage::new(self.pools, used, self.held, replication);
         assert!(usage.used as u64 <= self.pools.shed_above(), "{usage:?}");
         Usage { claimed, share_used: self.share_used, ..usage }
+    }
+
+    fn with_extras(&mut self, act: impl FnOnce(&mut Extras)) {
+        if let Some(extras) = &mut self.extras {
+            extras.base.set(self.base - self.cut);
+            extras.clients.set(self.held);
+            act(extras);
+            self.tally.freed = extras.freed;
+        }
     }
 
     fn set(&mut self, at: usize, state: State) {
@@ -152,6 +262,7 @@ impl World {
                 );
                 self.tally.shares += usize::from(source == Source::Share);
                 self.tally.turns += usize::from(source == Source::Turn);
+                self.with_extras(|it| it.make_room(bytes));
                 self.set(at, State::Holding(Some(source).filter(|_| !is_committed)));
                 continue;
             }
@@ -163,6 +274,11 @@ impl World {
             self.tally.waits += 1;
             self.queue.push_back(at);
         }
+        self.with_extras(|it| {
+            it.make_room(2 * claimed);
+            let is_in_the_way = it.is_automatic && it.held()[0] > 0 && claimed + paused > 0;
+            assert!(!is_in_the_way, "clients wait for the automatic snapshot");
+        });
         paused
     }
 
@@ -202,10 +318,12 @@ impl World {
     }
 
     fn run(mut self, random: &mut Random) -> Tally {
+        self.with_extras(Extras::fill);
         while self.now_ms < LOAD_MS || !self.queue.is_empty() {
             assert!(self.now_ms < 300_000, "{} clients starve", self.queue.len());
             self.now_ms += SURVEY_MS;
             self.transfer(random);
+            self.with_extras(|it| it.tick(random));
             // Only slow and stalled clients hold memory now.
             let usage = self.usage(usize::MAX / 2);
             let ask = Ask { bytes: usage.modest_bytes(), pace: Pace::Fast, ..Ask::default() };
@@ -219,6 +337,7 @@ impl World {
 
 #[test]
 fn thousands_of_clients_keep_every_promise_at_every_limit() {
+    let mut freed = [0; 4];
     for seed in support::rng::simulation_seeds(0..2) {
         for limit in [128, 256, 1024, 4096, 65_536].map(|it| it * MIB) {
             for has_committed in [false, true] {
@@ -228,8 +347,15 @@ fn thousands_of_clients_keep_every_promise_at_every_limit() {
                 assert!(tally.waits > 0 && tally.shares > 0 && tally.stalled > 0);
                 assert!(has_committed || tally.turns > 0 && tally.pauses + tally.sacrificed == 0);
             }
+            let mut random = Random::new(!seed ^ limit as u64);
+            let mut world = World::new(limit, random.below(2) == 0, &mut random);
+            world.extras = Some(Extras::new(world.pools, world.is_cache, seed % 2 == 0));
+            let tally = world.run(&mut random);
+            println!("seed {seed}, {} MiB, with extras: {tally:?}", limit / MIB);
+            (0..4).for_each(|at| freed[at] += tally.freed[at]);
         }
     }
+    assert!(freed.iter().all(|it| *it > 0), "{freed:?}");
 }
 
 #[test]
