@@ -5,11 +5,12 @@
 //! keeps. The gauge therefore adds the growth in live bytes to the latest resident size.
 //! It leaves out [`Spare`] memory.
 
+use std::fs::File;
+use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{LazyLock, Mutex};
 use std::time::{Duration, Instant};
 
-use super::ResidentMemory;
 use super::rule::timers::SURVEY_MS;
 use crate::sys;
 use crate::sys::allocator::live_bytes;
@@ -21,45 +22,32 @@ static OVERHEAD: AtomicU64 = AtomicU64::new(0);
 /// The result of the last measurement.
 static MEASURED: AtomicU64 = AtomicU64::new(0);
 
-/// The sum of all [`Unfilled`].
 static UNFILLED: AtomicU64 = AtomicU64::new(0);
-
-/// The part of a buffer that is certain to be written, and therefore counts as resident already.
-#[derive(Default)]
-pub(crate) struct Unfilled(u64);
-
-impl Unfilled {
-    pub(crate) fn set(&mut self, bytes: usize) {
-        let before = std::mem::replace(&mut self.0, bytes as u64);
-        UNFILLED.fetch_add(self.0.wrapping_sub(before), Relaxed);
-    }
-}
-
-impl Drop for Unfilled {
-    fn drop(&mut self) {
-        self.set(0);
-    }
-}
-
-/// The sum of all [`Spare`].
 static SPARE: AtomicU64 = AtomicU64::new(0);
 
-/// Memory that counts as free, because its owner frees it before the process runs short.
-#[derive(Default)]
-pub(crate) struct Spare(u64);
+/// The part of a buffer that is certain to be written, and therefore counts as resident already.
+pub(crate) type Unfilled = Correction<false>;
 
-impl Spare {
+/// Memory that counts as free, because its owner frees it before the process runs short.
+pub(crate) type Spare = Correction<true>;
+
+/// Bytes that count towards [`SPARE`] or [`UNFILLED`] until it is dropped.
+#[derive(Default)]
+pub(crate) struct Correction<const IS_SPARE: bool>(u64);
+
+impl<const IS_SPARE: bool> Correction<IS_SPARE> {
     pub(crate) fn bytes(&self) -> u64 {
         self.0
     }
 
     pub(crate) fn set(&mut self, bytes: usize) {
         let before = std::mem::replace(&mut self.0, bytes as u64);
-        SPARE.fetch_add(self.0.wrapping_sub(before), Relaxed);
+        let total = if IS_SPARE { &SPARE } else { &UNFILLED };
+        total.fetch_add(self.0.wrapping_sub(before), Relaxed);
     }
 }
 
-impl Drop for Spare {
+impl<const IS_SPARE: bool> Drop for Correction<IS_SPARE> {
     fn drop(&mut self) {
         self.set(0);
     }
@@ -88,10 +76,20 @@ pub(crate) fn with_freed() -> u64 {
     in_use().max(MEASURED.load(Relaxed))
 }
 
-/// Without `/proc`, the live bytes stand in for it.
-pub(super) fn resident() -> u64 {
-    static RESIDENT: LazyLock<ResidentMemory> = LazyLock::new(ResidentMemory::of_this_process);
-    RESIDENT.bytes().unwrap_or_else(live_bytes)
+/// The anonymous resident memory. Pages that are backed by files do not count, since the kernel can
+/// reclaim them. Without `/proc`, the live bytes stand in for it.
+pub(crate) fn resident() -> u64 {
+    static STATM: LazyLock<Option<File>> = LazyLock::new(|| File::open("/proc/self/statm").ok());
+    let mut buffer = [0; 128];
+    let len = STATM.as_ref().and_then(|it| it.read_at(&mut buffer, 0).ok()).unwrap_or(0);
+    parse_statm(&buffer[..len], sys::page_bytes() as u64).unwrap_or_else(live_bytes)
+}
+
+/// The first three fields are the total, resident and shared size, in pages.
+fn parse_statm(statm: &[u8], page_bytes: u64) -> Option<u64> {
+    let mut pages = std::str::from_utf8(statm).ok()?.split(' ').skip(1).map(str::parse::<u64>);
+    let (resident, shared) = (pages.next()?.ok()?, pages.next()?.ok()?);
+    Some(resident.saturating_sub(shared) * page_bytes)
 }
 
 /// Reads the resident size, and corrects the gauge by it.
@@ -127,4 +125,22 @@ pub(crate) fn purge() -> bool {
 /// has no rate limit, so it is for callers that give up if so.
 pub(crate) fn exceeds(bytes: u64) -> bool {
     in_use() > bytes && purge_and_measure() > bytes
+}
+
+#[test]
+fn pages_of_any_size_are_counted() {
+    for page_bytes in [4 << 10, 16 << 10, 64 << 10] {
+        let bytes = parse_statm(b"90000 25600 100 7 0 200 0\n", page_bytes);
+        assert_eq!(bytes, Some(25_500 * page_bytes));
+    }
+    assert_eq!(parse_statm(b"", 4 << 10), None);
+}
+
+#[test]
+fn the_page_size_is_that_of_the_kernel() {
+    let smaps = std::fs::read_to_string("/proc/self/smaps").unwrap();
+    let size = smaps.lines().find_map(|line| line.strip_prefix("KernelPageSize:")).unwrap();
+    assert_eq!(size.trim(), format!("{} kB", sys::page_bytes() >> 10));
+    let statm = std::fs::read("/proc/self/statm").unwrap();
+    assert!(parse_statm(&statm, sys::page_bytes() as u64).is_some_and(|bytes| bytes > 256 << 10));
 }

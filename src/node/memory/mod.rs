@@ -26,7 +26,6 @@ pub(crate) mod limit;
 pub(super) mod limit_watch;
 mod pressure;
 mod process;
-mod resident;
 pub(crate) mod rule;
 pub(crate) mod share;
 pub(crate) mod sockets;
@@ -43,7 +42,6 @@ pub(crate) use limit_watch::Limits;
 pub(crate) use pressure::Pressure;
 pub use process::{ALLOCATOR, Allocator};
 pub(super) use process::{REPLY_BOUND, unchecked_reply_bytes, with_bounded_reply};
-pub(super) use resident::ResidentMemory;
 pub(crate) use stage::{Stage, is_read_or_deletion};
 pub(super) use trimmer::{HUGE_PAGE_BYTES, Sizes, Trimmer};
 

@@ -20,7 +20,7 @@ use super::state_machine::StateMachine;
 use crate::config::DefragSettings;
 use crate::engine::base::defrag::Defrag;
 use crate::engine::keyspace::{DefragCursor, Keyspace};
-use crate::node::memory::{HUGE_PAGE_BYTES, ResidentMemory, Sizes, Stage, Trimmer, gauge};
+use crate::node::memory::{HUGE_PAGE_BYTES, Sizes, Stage, Trimmer, gauge};
 use crate::node::shared::Shared;
 use crate::node::shared::status::defrag_status::DefragStatus;
 use crate::numbers::{Index, Millis};
@@ -48,7 +48,6 @@ const URGENT_EFFORT: u32 = 60;
 const URGENT_RUN: Duration = Duration::from_millis(10);
 
 pub(super) struct Defragmenter {
-    resident: ResidentMemory,
     trimmer: Trimmer,
     next_check_ms: Millis,
     /// Whether memory was short at the last check.
@@ -92,7 +91,6 @@ impl Setback {
 impl Defragmenter {
     pub(crate) fn new() -> Self {
         Self {
-            resident: ResidentMemory::of_this_process(),
             trimmer: Trimmer::default(),
             next_check_ms: 0,
             was_short: false,
@@ -142,9 +140,8 @@ impl Defragmenter {
         now_ms: Millis,
     ) {
         let keyspace = &machine.engine.keyspace;
-        let Some(resident) = self.resident.bytes() else { return };
-        let (resident, data) =
-            (resident.saturating_sub(gauge::spare_bytes()) as usize, keyspace.memory());
+        let resident = gauge::resident().saturating_sub(gauge::spare_bytes()) as usize;
+        let data = keyspace.memory();
         let sizes = Sizes { resident, data, maxmemory: keyspace.bound() };
         if shared.apply.has_cluster_settings.load(Relaxed) {
             let limit = shared.ledger.pools().limit() as usize;
