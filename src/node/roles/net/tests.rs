@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use crate::base::limits::TICK_MS;
 use crate::config::Settings;
+use crate::engine::base::pools::Pool;
 use crate::engine::state::sessions::notes::Address;
 use crate::level::Level;
 use crate::net::ring::OwnedRing;
@@ -332,6 +333,40 @@ fn cause_of_hold(fixture: &mut Fixture, expected: Expected, request: &[u8]) -> O
     match role.clients.get(connection).unwrap().hold() {
         Hold::Queued(cause) => Some(*cause),
         _ => None,
+    }
+}
+
+#[test]
+fn unread_output_holds_only_the_writes_that_would_add_to_it() {
+    let job = format!("RPUSH jobs {}\r\n", "j".repeat(5000));
+    let (small, large) = (Expected::Small, Expected::Large(1 << 20));
+    let (unknown, subscribers) = (Some(Cause::UnknownReply), Some(Cause::Subscribers));
+    for (expected, request, behind_replies, behind_messages) in [
+        (large, "SET k v\r\nGET k\r\nRPUSH jobs small\r\nMULTI\r\nLPOP jobs\r\n", None, None),
+        (large, "MULTI\r\nINCR n\r\nEXPIRE n 1\r\nEXEC\r\n", None, None),
+        (large, "MULTI\r\nHGETALL h\r\nEXEC\r\n", None, None),
+        (large, "LOCK l owner 1000 WAIT 1000\r\n", None, None),
+        (large, "MULTI\r\nHGETALL h\r\nEXPIRE h 1\r\nEXEC\r\n", Some(Cause::LargeReply), None),
+        (Expected::default(), "BLPOP jobs 0\r\n", unknown, None),
+        (small, "EVAL return 0\r\n", unknown, None),
+        (small, &job, Some(Cause::Workers), None),
+        (small, "PUBLISH news x\r\n", None, subscribers),
+        (small, "MULTI\r\nPUBLISH news x\r\nSET k v\r\nEXEC\r\n", None, subscribers),
+    ] {
+        for (replies, pushes, cause) in
+            [(0, 0, None), (8, 0, behind_replies), (0, 8, behind_messages)]
+        {
+            let mut fixture = full_node();
+            let shared = &fixture.role.env.shared;
+            let mut output = shared.ledger.charge(Pool::Clients);
+            output.set(8 << 20);
+            shared.clients.counters.blocked.store(1, Relaxed);
+            shared.net.pressure.unsent_bytes.store(8 << 20, Relaxed);
+            shared.net.pressure.unread_reply_bytes.store(replies << 20, Relaxed);
+            shared.net.pressure.unread_push_bytes.store(pushes << 20, Relaxed);
+            let found = cause_of_hold(&mut fixture, expected, request.as_bytes());
+            assert_eq!(found, cause, "{replies}, {pushes}: {request:.50}");
+        }
     }
 }
 
