@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::Verdict::{TooHigh, TooLow};
 use super::copies::VALUES;
-use super::samples::{self, COMPACT, Sample, filled};
+use super::samples::{self, COMPACT, LARGE, Sample, filled};
 use crate::engine::Engine;
 use crate::engine::base::reply::{Protocol, ReplyBound};
 use crate::engine::command::batch::{Batch, Caller};
@@ -295,6 +295,39 @@ fn a_command_is_charged_for_what_it_allocates() {
     let kinds = EXCEPTIONS.iter().map(|&(name, type_name, verdict, _)| (name, type_name, verdict));
     let needless = Vec::from_iter(kinds.filter(|kind| failures.remove(kind).is_none()));
     assert!(failures.is_empty() && needless.is_empty(), "{failures:#?}, needless: {needless:?}");
+}
+
+/// Only a node that is short of memory runs trials, so one that left a trace would split the nodes.
+#[test]
+fn a_command_has_the_same_result_after_its_trials() {
+    let mut bench = Bench { runtime: None, ballast: &Value::string(b"") };
+    let (mut shapes, mut repeated) = (BTreeMap::new(), 0);
+    for sample in &all_samples() {
+        for &fixture in &sample.fixtures {
+            let shape = &*shapes.entry(fixture).or_insert_with(|| Shape::new(fixture, LARGE, 0));
+            for mode in [Mode::Alone, Mode::Transaction, Mode::Script] {
+                let mut run = |spare_bytes| {
+                    let mut engine = bench.engine(sample, shape);
+                    let should_reclaim = |_: &_, _| true;
+                    let hooks = MemoryHooks { should_reclaim, spare_bytes, ..<_>::default() };
+                    engine.set_memory_hooks(hooks);
+                    engine.recheck_memory();
+                    let reply = run_batch(&mut engine, &request(sample, mode), ReplyBound::None);
+                    let outcome = (reply, engine.digest(), engine.keyspace.memory());
+                    let is_repeated = engine.local.memory.observed.has_outgrown_trial.get();
+                    bench.runtime = Some(engine.runtime);
+                    (outcome, is_repeated)
+                };
+                let (outcome, is_repeated) = run(1);
+                if is_repeated {
+                    repeated += 1;
+                    let line = &sample.line;
+                    assert!(outcome == run(usize::MAX).0, "`{line}` on {}, {mode:?}", shape.name);
+                }
+            }
+        }
+    }
+    assert!(repeated > 100, "{repeated}");
 }
 
 /// Whether a request fits its budget at the previous level, and at this one. The only voter has
