@@ -107,6 +107,9 @@ fn one_request_gets_the_memory_of_fragmented_pages(layout: Layout) {
 fn a_read_waits_for_defragmentation_without_pausing_the_node(layout: Layout) {
     let _permit = permit::heavy();
     let (cluster, mut client, mut commands) = fill(layout);
+    // Reads can be parked only while the node has less than 16 MiB of room for each client.
+    let mut idle = [(); 16].map(|()| cluster.client(0));
+    idle.iter_mut().for_each(|it| _ = it.call("PING"));
     commands.push("SETRANGE text 5499 x".into());
     client.pipeline(&commands).unwrap();
     // The reads of a client that has been sending pipelines cannot be parked.
