@@ -88,22 +88,26 @@ fn a_full_cache_takes_requests_of_a_quarter_of_its_size(layout: Layout) {
 /// With this `maxmemory`, each of the large results needs more than the free memory.
 fn a_pipeline_of_short_requests_with_large_results_runs_in_order(layout: Layout) {
     let _permit = permit::whole_machine();
-    let (cluster, bound) = full_cache(3, layout, "--maxmemory 170mb", 20_000);
-    let (mut client, len) = (cluster.client(cluster.followers()[0]), bound / 4);
     let script = "redis.call('INCR','runs')return(redis.call('SETRANGE','large',ARGV[1],'x'))";
+    let len = 170 * MB / 4;
     let grow = format!("SETRANGE large {len} x");
-    for large in [grow, format!("EVAL {script} 1 runs {len}")] {
+    // Each gets a new cache, since nothing is evicted for a request while a voter is short of
+    // memory, as it may be just after the other.
+    for (large, runs) in [(grow, 0), (format!("EVAL {script} 1 runs {len}"), 1)] {
+        let (cluster, bound) = full_cache(3, layout, "--maxmemory 170mb", 20_000);
+        for node in cluster.iter() {
+            node.wait_for("mem_is_short", "no");
+            node.wait_for("mem_bound", &bound.to_string());
+        }
+        let mut client = cluster.client(cluster.followers()[0]);
         let lines = [large, "APPEND large y".into(), "STRLEN large".into(), "DEL large".into()];
         let expected = [len + 1, len + 2, len + 2, 1].map(|it| Value::Integer(it as i64));
         assert_eq!(client.pipeline(&lines).unwrap(), expected, "{}", lines[0]);
         assert!(client.number::<usize>("used_memory") > bound / 2);
-        if lines[0].starts_with("SETRANGE") {
-            fill(&mut client, "more", bound / 3, 20_000);
-        }
+        assert_eq!(client.call("INCRBY runs 0"), Value::Integer(runs));
+        check_peaks(&cluster);
+        check_same_digests(&cluster, &cluster.all());
     }
-    assert_eq!(client.call("GET runs"), Value::bulk("1"));
-    check_peaks(&cluster);
-    check_same_digests(&cluster, &cluster.all());
 }
 
 /// Each hop takes longer than two election timeouts.
