@@ -79,7 +79,7 @@ const EXCEPTIONS: &[(&str, &str, Verdict, &str)] = &[
     ("json.set", JSON, TooHigh, "it pays for copying a replaced value, which frees its block"),
     ("raft.dump", JSON, TooLow, UNTOUCHED),
     ("raft.dump", "set", TooHigh, EXPIRED_MEMBERS),
-    ("script", "string", TooLow, "FLUSH creates a Lua state, which has its own budget"),
+    ("script", "string", TooLow, "a flush creates a Lua state, which has its own budget"),
     ("srandmember", "set", TooLow, "it lists its picks, in up to three times the reply's size"),
     ("zremrangebylex", "zset", TooLow, SAVED_MEMBERS),
     ("zremrangebyrank", "zset", TooLow, SAVED_MEMBERS),
