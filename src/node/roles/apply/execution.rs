@@ -368,6 +368,10 @@ impl<'a> Execution<'a> {
             match ran {
                 Ok(ran) => requests -= ran.map_or(requests, |ran| ran.requests),
                 Err(bytes) => {
+                    // Otherwise the rule would count deleted data as free, and grant it at once.
+                    if bytes > CLIENT_OUTPUT_SOFT_BYTES {
+                        gauge::measure();
+                    }
                     self.parked.push((step.connection, bytes));
                     self.defer(step, requests, reads);
                     return 0;
