@@ -95,11 +95,16 @@ fn a_pipeline_of_short_requests_with_large_results_runs_in_order(layout: Layout)
     // memory, as it may be just after the other.
     for (large, runs) in [(grow, 0), (format!("EVAL {script} 1 runs {len}"), 1)] {
         let (cluster, bound) = full_cache(3, layout, "--maxmemory 170mb", 20_000);
+        // Otherwise the cache may evict the new key as it returns to its size.
+        let mut client = cluster.client(cluster.followers()[0]);
+        let expire = b"for _, key in ipairs(redis.call('KEYS', '*')) do
+            redis.call('EXPIRE', key, 3600) end return 1";
+        assert_eq!(client.call_argv(&[b"EVAL", expire, b"0"]), Value::Integer(1));
+        assert_eq!(client.call("CONFIG SET maxmemory-policy volatile-lru"), Value::ok());
         for node in cluster.iter() {
             node.wait_for("mem_is_short", "no");
             node.wait_for("mem_bound", &bound.to_string());
         }
-        let mut client = cluster.client(cluster.followers()[0]);
         let lines = [large, "APPEND large y".into(), "STRLEN large".into(), "DEL large".into()];
         let expected = [len + 1, len + 2, len + 2, 1].map(|it| Value::Integer(it as i64));
         assert_eq!(client.pipeline(&lines).unwrap(), expected, "{}", lines[0]);
