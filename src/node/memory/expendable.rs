@@ -1,7 +1,7 @@
 //! Frees the memory that a node can do without, for whatever cannot wait. Clients can, so they ask
 //! the [rule](super::rule) instead.
 //!
-//! As the process grows, it gives up, in this order:
+//! As the process grows, it frees these, in this order:
 //!
 //! 1. The automatic snapshot, once memory is no longer plentiful.
 //! 2. Flushed data, before it would be in anyone's way. It can therefore count as free.
@@ -34,7 +34,7 @@ pub(crate) enum Expendable {
 /// What an allocation must stay within.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Bound {
-    /// The room of this pool. It is for optional work, so nothing is given up for it.
+    /// The room of this pool. It is for optional work, so nothing is freed for it.
     Pool(Pool),
     /// This size of the process.
     Process(u64),

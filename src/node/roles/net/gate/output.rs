@@ -2,7 +2,7 @@
 //!
 //! Once a write is in the log, its output can be neither refused nor put off, and only the whole
 //! node could wait for slow readers. So while unread output of that kind fills the memory, the
-//! [rule](crate::node::memory::rule) holds the writes that would add to it. All others go on.
+//! [rule](crate::node::memory::rule) holds the writes that would add to it. All others run.
 //!
 //! The size of a reply is unknown until its write has run, so each client is expected to get what
 //! it got last time. That is reserved while the write is in flight, which spreads a burst over
@@ -135,7 +135,7 @@ impl Output {
     }
 }
 
-/// Whether `cause` lets the client go on.
+/// Whether a client that is held for `cause` may resume.
 pub(super) fn has_room(cause: Cause, client: &Client, pass: &Pass, env: &Env) -> bool {
     let in_flight = pass.expected_reply_bytes() * env.mailboxes.nets.len();
     is_exempt(client, env) || lacking(cause, client, (pass, in_flight), env).is_none()

@@ -131,7 +131,7 @@ impl Pass {
     /// Reserves memory for the reply to the write that the client is adding, which returns data.
     #[inline]
     pub(crate) fn expect_write_reply(&mut self, client: &mut Client) {
-        // It is copied on its way to the client.
+        // The reply is copied once before it is sent.
         let bytes = 2 * client.window.writes.add();
         self.pending.expected_reply_bytes += bytes;
         self.expected_reply_bytes += bytes;
