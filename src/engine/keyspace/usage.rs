@@ -252,10 +252,15 @@ impl Usage {
 
     /// The eviction score of an entry. Higher scores are evicted first, and all fit in 32 bits.
     #[inline]
-    pub(crate) fn eviction_score(&self, stamp: &Stamp, bytes: impl FnOnce() -> usize) -> u64 {
+    pub(crate) fn eviction_score(
+        &self,
+        stamp: &Stamp,
+        protected_ticks: u32,
+        bytes: impl FnOnce() -> usize,
+    ) -> u64 {
         match &self.adaptive {
             _ if !self.counts => self.idle_seconds(stamp),
-            Some(adaptive) => adaptive.eviction_score(stamp.usage(), bytes).into(),
+            Some(adaptive) => adaptive.eviction_score(stamp.usage(), protected_ticks, bytes).into(),
             None => COUNTER_MAX - self.counter(stamp),
         }
     }

@@ -7,8 +7,13 @@
 //! back. Unlike W-TinyLFU and S3-FIFO, this needs no queues: a key's rank follows from its usage
 //! bits alone, which nodes can exchange and merge.
 //!
+//! **A key stays until a quarter of the cache has been replaced since its last use.** The model
+//! cannot tell a new session from a key that nobody will read, and it never learns of a lost one,
+//! which is not stored again. If all keys are protected, the oldest go first.
+//!
 //! **Size counts by its square root.** Dividing by the full size would save few more misses, and
-//! would miss many more bytes.
+//! would miss many more bytes. A large collection counts as a key of mean size: it is read in
+//! parts, and a miss cannot simply fetch it again.
 //!
 //! **Time is logical**, so that the policy behaves alike at any request rate. The clock ticks
 //! [`TICKS_PER_TURNOVER`] times while as many keys are inserted or evicted as the cache can hold.
@@ -32,6 +37,7 @@ mod model;
 mod tests;
 
 use std::cell::{OnceCell, RefCell};
+use std::collections::VecDeque;
 
 use ghost::Ghosts;
 use model::{Model, Ranks};
@@ -47,8 +53,8 @@ const COUNTDOWN_BITS: u32 = 26;
 const TICK_BITS: u32 = 12;
 const TICK_MASK: u32 = (1 << TICK_BITS) - 1;
 
-/// Younger keys are evicted last, so that a new key has at least one full tick to be read.
-const PROTECTED_TICKS: u32 = 2;
+/// A key is protected until this share of the cache has been replaced, as a divisor.
+const PROTECTED_SHARE: usize = 4;
 
 /// A key's history is forgotten at this age, and it is evicted first.
 const HORIZON_TICKS: u32 = 1024;
@@ -66,8 +72,11 @@ const STEPS_PER_DOUBLING: u32 = 4;
 /// The counter loses one step in this many ticks, which halves the count in 16 turnovers.
 const DECAY_TICKS: u32 = 128;
 
-/// A larger key ranks as if it had this size, which spares large collections.
+/// A larger key ranks as if it had this size.
 const RANKED_BYTES_MAX: usize = 1 << 20;
+
+/// A collection with more elements ranks as a key of mean size. Smaller ones are often pages.
+pub(super) const SIZED_ELEMENTS_MAX: usize = 128;
 
 /// The usage bits of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -132,6 +141,10 @@ pub(super) struct Adaptive {
     /// Computed at most once per tick, and only on a node that chooses victims.
     ranks: OnceCell<Ranks>,
     ghosts: Ghosts,
+    evicted_bytes: u64,
+    /// [`Adaptive::admitted_bytes`] at the start of each tick within the horizon, newest first.
+    /// Ticks cannot measure the protection, since they also pass in a cache that replaces nothing.
+    marks: VecDeque<u64>,
 }
 
 impl Adaptive {
@@ -155,6 +168,8 @@ impl Adaptive {
             model: RefCell::default(),
             ranks: OnceCell::new(),
             ghosts: Ghosts::default(),
+            evicted_bytes: 0,
+            marks: VecDeque::new(),
         }
     }
 
@@ -171,10 +186,11 @@ impl Adaptive {
         self.insertions_left == 0
     }
 
-    /// Counts an eviction as this many `keys`. If it returns true, the caller must call
+    /// Counts an eviction of `bytes` as this many `keys`. If it returns true, the caller must call
     /// [`Adaptive::tick`].
     #[must_use]
-    pub(crate) fn count_eviction(&mut self, keys: usize) -> bool {
+    pub(crate) fn count_eviction(&mut self, keys: usize, bytes: usize) -> bool {
+        self.evicted_bytes += bytes as u64;
         self.evictions_left = self.evictions_left.saturating_sub(keys as u64);
         self.ghosts.is_needed = true;
         self.evictions_left == 0
@@ -190,6 +206,23 @@ impl Adaptive {
         self.model.get_mut().tick(self.now);
         self.ranks.take();
         self.ghosts.fit(population);
+        self.marks.truncate(HORIZON_TICKS as usize - 1);
+        self.marks.push_front(self.admitted_bytes(population.bytes));
+    }
+
+    /// What has been added to the cache, less what has left it other than by eviction.
+    fn admitted_bytes(&self, held_bytes: usize) -> u64 {
+        self.evicted_bytes + held_bytes as u64
+    }
+
+    /// The age from which keys may be evicted. The policy covers `evictable_bytes` of the data.
+    pub(crate) fn protected_ticks(&self, held_bytes: usize, evictable_bytes: usize) -> u32 {
+        let (now, share) = (self.admitted_bytes(held_bytes), evictable_bytes / PROTECTED_SHARE);
+        let ended = self.marks.iter().position(|mark| now.saturating_sub(*mark) >= share as u64);
+        // The ticks before this node's snapshot are taken to be of the usual length.
+        let ended = ended.unwrap_or(self.marks.len() + TICKS_PER_TURNOVER / PROTECTED_SHARE);
+        // A key has at least one full tick to be read.
+        (ended as u32 + 1).clamp(2, HORIZON_TICKS)
     }
 
     /// The usage bits of a key that has this counter now.
@@ -259,11 +292,16 @@ impl Adaptive {
     /// Higher scores are evicted first. The top two bits separate forgotten, ranked and protected
     /// keys.
     #[inline]
-    pub(crate) fn eviction_score(&self, bits: u64, bytes: impl FnOnce() -> usize) -> u32 {
+    pub(crate) fn eviction_score(
+        &self,
+        bits: u64,
+        protected_ticks: u32,
+        bytes: impl FnOnce() -> usize,
+    ) -> u32 {
         let bits = Bits(bits as u32);
         let rarity = u32::from(!(bits.counter() as u8));
         match bits.age(self.now) {
-            age @ ..PROTECTED_TICKS => rarity * PROTECTED_TICKS + age,
+            age if age < protected_ticks => age << COUNTER_BITS | rarity,
             age @ ..HORIZON_TICKS => {
                 let ranks = self.ranks.get_or_init(|| self.model.borrow().ranks());
                 let rank = ranks.of(age, bits.counter(), bytes().clamp(1, RANKED_BYTES_MAX));

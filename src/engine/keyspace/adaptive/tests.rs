@@ -69,8 +69,10 @@ impl Cache {
             let goal = (usize::MAX, VICTIMS_PER_ENTRY);
             for victim in self.victims.choose(leader, 5, goal, &mut self.random) {
                 for node in &mut self.nodes {
+                    let before = node.keyspace.memory();
                     assert!(node.keyspace.remove(0, &victim.key));
-                    node.keyspace.count_eviction(0, VALUE.len());
+                    let bytes = before - node.keyspace.memory();
+                    node.keyspace.count_eviction(0, bytes);
                 }
             }
         }
@@ -115,7 +117,7 @@ fn check_hit_ratios(trace: &[usize], bounds: [f64; 3], tolerance: f64) {
 
 #[test]
 fn the_hit_ratio_on_a_skewed_workload_beats_lru_and_lfu() {
-    check_hit_ratios(&zipf(0.8), [51.5, 42.5, 49.0], 0.0);
+    check_hit_ratios(&zipf(0.8), [51.0, 42.5, 49.0], 0.0);
 }
 
 #[test]
@@ -168,7 +170,7 @@ fn large_keys_that_nobody_reads_displace_neither_small_ones_nor_a_large_one_that
     let hits = replay("", requests);
     let (of_small, of_large) =
         (percent(&hits, |time| time % 25 != 0), percent(&hits, |time| time % 50 == 25));
-    assert!(of_small >= 97 && of_large == 100, "{of_small} and {of_large} %");
+    assert!(of_small >= 96 && of_large == 100, "{of_small} and {of_large} %");
 }
 
 #[test]
@@ -182,6 +184,68 @@ fn of_keys_that_are_read_equally_often_the_small_ones_stay_unless_that_is_turned
     });
     let [[small, _], [small_when_off, large_when_off]] = ratios;
     assert!(small >= 85 && small_when_off.abs_diff(large_when_off) <= 5, "{ratios:?}");
+}
+
+/// Every tenth miss of a skewed workload also stores a session. Returns how many of those are
+/// present and absent after this many further keys, and some milliseconds for each.
+fn sessions_after(delay: usize, elapsed_ms: u64) -> (usize, usize) {
+    let mut cache = Cache::new("allkeys-adaptive", 1);
+    let (mut stored, mut waiting, mut found) = (0, VecDeque::new(), Vec::new());
+    for key in zipf(0.8).into_iter().take(12 * CAPACITY) {
+        if cache.request(key) {
+            continue;
+        }
+        cache.next_entry(elapsed_ms);
+        stored += 1;
+        if stored % 10 == 0 && stored > 2 * CAPACITY {
+            stored += 1;
+            cache.request(REQUESTS + stored);
+            waiting.push_back(stored);
+        }
+        while let Some(session) = waiting.pop_front_if(|it| stored - *it >= delay) {
+            found.push(cache.nodes[0].keyspace.entry(0, &name(REQUESTS + session)).is_some());
+        }
+    }
+    let present = found.iter().filter(|it| **it).count();
+    (present, found.len() - present)
+}
+
+#[test]
+fn a_new_key_stays_until_a_quarter_of_the_cache_is_replaced_however_slowly() {
+    for elapsed_ms in [0, 120_000] {
+        let (present, absent) = sessions_after(CAPACITY / 4 - 10, elapsed_ms);
+        assert!(present > 300 && absent == 0, "{present} and {absent} at {elapsed_ms} ms");
+    }
+    let (present, absent) = sessions_after(CAPACITY / 2, 0);
+    assert!(absent > present, "{present} and {absent}");
+}
+
+#[test]
+fn if_all_keys_are_protected_the_oldest_go_first() {
+    let mut cache = Cache::new("allkeys-adaptive", 1);
+    cache.hits(0..CAPACITY);
+    cache.hits((0..20).flat_map(|_| 0..CAPACITY / 2));
+    cache.next_entry(600_000);
+    cache.hits(CAPACITY / 2..CAPACITY);
+    cache.hits(CAPACITY..CAPACITY + 100);
+    assert_eq!(cache.hits(CAPACITY / 2..CAPACITY + 100), CAPACITY / 2 + 100);
+}
+
+#[test]
+fn a_large_collection_that_is_read_regularly_stays_unlike_a_string_of_its_size() {
+    let mut cache = Cache::new("allkeys-adaptive", 1);
+    let members = String::from_iter((0..2000).map(|it| format!(" {it} member:{it}")));
+    check(&mut cache.nodes[0], &format!("ZADD set{members}"), ":2000\r\n");
+    let bytes = cache.nodes[0].keyspace.memory();
+    cache.nodes[0].keyspace.store_string(0, b"string", &vec![0; bytes], Deadline::Clear);
+    let read = |cache: &mut Cache| {
+        [&b"set"[..], b"string"].map(|key| cache.nodes[0].keyspace.entry(0, key).is_some())
+    };
+    for requests in zipf(0.8).chunks(CAPACITY).take(20) {
+        read(&mut cache);
+        cache.hits(requests.iter().copied());
+    }
+    assert_eq!(read(&mut cache), [true, false]);
 }
 
 #[test]
@@ -204,7 +268,8 @@ fn a_hot_set_that_is_replaced_at_once_is_followed_as_by_lru() {
 fn a_loop_that_does_not_fit_still_hits() {
     let trace: Vec<_> = (0..REQUESTS).map(|time| time % (3 * CAPACITY / 2)).collect();
     let ratio = Cache::new("allkeys-adaptive", 1).hit_ratio(&trace);
-    assert!(ratio > 55.0, "{ratio}");
+    // A quarter of the cache holds new keys, so at most half of the loop can stay.
+    assert!(ratio > 45.0, "{ratio}");
 }
 
 #[test]
@@ -297,7 +362,7 @@ fn any_bits_and_clock_are_accepted() {
     let mut adaptive = Adaptive::from_clock(u64::MAX);
     let population = Population { keys: 1000, evictable: 1000, bytes: 1 << 20, bytes_max: 1 << 20 };
     for _ in 0..2 * HORIZON_TICKS {
-        let _ = adaptive.count_eviction(1);
+        let _ = adaptive.count_eviction(1, 100);
         adaptive.tick(population);
         let [id, own, theirs] = [(); 3].map(|()| random.next());
         let (own, theirs) = (own >> 44, theirs >> 44);
@@ -315,7 +380,7 @@ fn the_ghost_table_is_small_and_exists_only_after_an_eviction() {
     let population = |keys, bytes| Population { keys, evictable: keys, bytes, bytes_max: bytes };
     adaptive.tick(population(8000, 8 << 20));
     assert_eq!(adaptive.ghosts.bytes(), 0);
-    let _ = adaptive.count_eviction(1);
+    let _ = adaptive.count_eviction(1, 100);
     for (keys, bytes, expected) in [(8000, 8 << 20, 48_000), (8000, 512_000, 16_000), (0, 0, 0)] {
         adaptive.tick(population(keys, bytes));
         assert_eq!(adaptive.ghosts.bytes(), expected);

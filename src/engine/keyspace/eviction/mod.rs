@@ -10,6 +10,7 @@
 #[cfg(test)]
 mod tests;
 
+use super::adaptive::SIZED_ELEMENTS_MAX;
 use super::table::{Position, Table};
 use super::{EntryRef, Keyspace};
 use crate::base::limits::BATCH_BYTES_MAX;
@@ -116,9 +117,15 @@ impl Victims {
         let mean_bytes = keyspace.adaptive_key_bytes();
         let victim_bytes = self.victim_bytes.min(mean_bytes.unwrap_or(usize::MAX));
         let expected = bytes.div_ceil(victim_bytes.max(VICTIM_BYTES_MIN)).min(count);
-        let is_by_size = mean_bytes.is_some() && keyspace.usage.evicts_by_size;
-        let mut sample =
-            Sample { keyspace, policy, is_by_size, per_victim, random, candidates: Vec::new() };
+        let mut sample = Sample {
+            keyspace,
+            policy,
+            mean_bytes: mean_bytes.filter(|_| keyspace.usage.evicts_by_size),
+            protected_ticks: keyspace.protected_ticks(),
+            per_victim,
+            random,
+            candidates: Vec::new(),
+        };
         if !sample.draw(shortage, expected, &mut self.cursors) {
             // If the victims are smaller than expected, up to twice the usual share is taken.
             choice.count = count.min((2 * sample.candidates.len()).div_ceil(per_victim));
@@ -138,7 +145,9 @@ struct Candidate {
 struct Sample<'a> {
     keyspace: &'a Keyspace,
     policy: Policy,
-    is_by_size: bool,
+    /// The mean size of a key, if sizes count.
+    mean_bytes: Option<usize>,
+    protected_ticks: u32,
     per_victim: usize,
     random: &'a mut Random,
     candidates: Vec<Candidate>,
@@ -224,8 +233,13 @@ impl Sample<'_> {
         if self.policy.is_lrm() {
             return age;
         }
-        let bytes = || if self.is_by_size { table.approximate_bytes(position) } else { 1 };
-        self.keyspace.usage.eviction_score(stamp, bytes) << AGE_BITS | age.min((1 << AGE_BITS) - 1)
+        let bytes = || match self.mean_bytes {
+            None => 1,
+            Some(mean) if table.element_count(position) > SIZED_ELEMENTS_MAX => mean,
+            Some(_) => table.approximate_bytes(position),
+        };
+        let score = self.keyspace.usage.eviction_score(stamp, self.protected_ticks, bytes);
+        score << AGE_BITS | age.min((1 << AGE_BITS) - 1)
     }
 }
 

@@ -24,7 +24,15 @@ impl Keyspace {
     pub(in crate::engine) fn count_eviction(&mut self, database: u8, bytes: usize) {
         self.counters.count_eviction(database);
         let keys = self.adaptive_key_bytes().map_or(1, |mean| (bytes / mean).max(1));
-        self.tick_adaptive_if(|adaptive| adaptive.count_eviction(keys));
+        self.tick_adaptive_if(|adaptive| adaptive.count_eviction(keys, bytes));
+    }
+
+    /// The age below which an adaptive policy protects keys.
+    pub(in crate::engine::keyspace) fn protected_ticks(&self) -> u32 {
+        let Some(adaptive) = &self.usage.adaptive else { return 0 };
+        let evictable_bytes =
+            |it| self.memory_in(it).div_ceil(self.len(it).max(1)) * self.candidates(it);
+        adaptive.protected_ticks(self.memory(), self.numbers().map(evictable_bytes).sum())
     }
 
     /// The mean size of a key, under an adaptive policy that considers sizes.

@@ -298,6 +298,13 @@ impl Table {
         shape.footprint() + object.map_or(0, |it| size_of::<Value>() + it.view().footprint())
     }
 
+    /// The size of a collection, or 0 for a value inside its record, which is not read.
+    #[inline]
+    pub(crate) fn element_count(&self, position: Position) -> usize {
+        let &Slot { record, shape, .. } = self.slot(position);
+        self.slabs.object(shape, record).map_or(0, |it| it.view().element_count())
+    }
+
     /// Like `at(position).value`, but does not read the record of an object.
     #[inline(always)]
     pub(crate) fn value(&self, position: Position) -> ValueRef<'_> {
