@@ -103,6 +103,9 @@ pub(crate) enum Feature {
     /// Budgets charge a command for what it allocates or keeps, whatever the size of its keys.
     /// SUNION does not copy its largest set, and lists that first.
     ExactCharges,
+    /// RESTORE and slot migrations take compressed values in their stored form, and a table adopts
+    /// their dictionaries.
+    StoredPayloads,
 }
 
 /// The Redis version whose options and results a cluster has. Scripts can store it, so changing it

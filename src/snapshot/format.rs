@@ -153,6 +153,8 @@ pub(super) enum Content {
     ClockSteps(Box<crate::engine::base::steps::Steps>),
     /// Comes after the head and before any records. Since level 9.
     Pause(crate::engine::state::pause::Pause),
+    /// Comes after the head and before any records. Since level 9.
+    ManyDictionaries(Box<super::compression::ManyDictionaries>),
 }
 
 #[derive(Archive, Serialize)]

@@ -18,7 +18,6 @@ use crate::engine::types::string::Digits;
 use crate::engine::types::value::Value;
 use crate::numbers::{Index, MemberId, Millis};
 
-use super::compression;
 use super::format::{
     ArchivedContent, ArchivedWaitRecord, ArchivedWatchRecord, ENGINE_SEQUENCE, SnapshotError,
     access,
@@ -142,7 +141,8 @@ fn restore_section(engine: &mut Engine, content: &ArchivedContent) -> Result<(),
             engine.flushes = flushes.map_err(|_| SnapshotError::Kind)?;
             engine.flushes.is_valid().then_some(()).ok_or(SnapshotError::Value)
         }
-        ArchivedContent::Dictionaries(it) => compression::restore(&mut engine.keyspace, it),
+        ArchivedContent::Dictionaries(it) => it.restore(&mut engine.keyspace),
+        ArchivedContent::ManyDictionaries(it) => it.restore(&mut engine.keyspace),
         ArchivedContent::CompressionIsBehind => {
             engine.keyspace.set_compression_behind(true);
             Ok(())

@@ -147,7 +147,7 @@ impl Writer {
     }
 
     fn after_head(mut output: Output, keyspace: &Keyspace) -> Self {
-        compression::sections(keyspace).for_each(|it| drop(output.push(Content::Dictionaries(it))));
+        compression::sections(keyspace).for_each(|it| drop(output.push(it)));
         if keyspace.is_compression_behind() {
             output.push(Content::CompressionIsBehind);
         }

@@ -85,6 +85,11 @@ impl<'a> Cluster<'a> {
         &self.shards
     }
 
+    pub(crate) fn shard_of(&self, database: u64, key: &[u8]) -> usize {
+        let slot = self.layout.imported_slot(database, key);
+        self.shards.iter().position(|it| it.1.contains(slot)).unwrap_or(0)
+    }
+
     /// How messages refer to a shard.
     pub(crate) fn label(&self, shard: usize) -> String {
         match self.is_sharded() {
@@ -107,8 +112,7 @@ impl<'a> Cluster<'a> {
         let mut clocks = vec![None; self.shards.len()];
         let has_passed = |(key, deadline_ms): (&[u8], Option<Millis>)| {
             let Some(deadline_ms) = deadline_ms else { return Ok(false) };
-            let slot = self.layout.imported_slot(database, key);
-            let shard = self.shards.iter().position(|it| it.1.contains(slot)).unwrap_or(0);
+            let shard = self.shard_of(database, key);
             let now_ms = clocks[shard].map_or_else(|| self.now_ms(shard), Ok)?;
             clocks[shard] = Some(now_ms);
             Ok(deadline_ms <= now_ms)

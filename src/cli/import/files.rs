@@ -72,13 +72,14 @@ impl RdbFile {
     }
 
     fn reader(&self) -> Result<FileReader<Input<'_>>> {
-        Ok(FileReader::new(Input(match &self.content {
+        let reader = FileReader::new(Input(match &self.content {
             Content::File(file, _) => {
                 io::Seek::rewind(&mut &*file).map_err(|error| self.error(&error))?;
                 Box::new(BufReader::with_capacity(READ_BYTES, file))
             }
             Content::Memory(bytes) => Box::new(&bytes[..]),
-        })))
+        }));
+        Ok(reader.with_stored_payloads())
     }
 
     fn error(&self, why: &dyn std::fmt::Display) -> Error {

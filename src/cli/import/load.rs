@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::age::Age;
 use super::cluster::Cluster;
 use super::compare::{Comparison, SAMPLE_KEYS};
+use super::dictionaries::Carriers;
 use super::files::{Metadata, RdbFile, Visit, has_expiring_elements};
 use super::options::{Compare, Existing, ImportTask, Selection};
 use super::preflight::{self, Inventory, Way, check_database};
@@ -17,6 +18,7 @@ use crate::cli::shard::ranges;
 use crate::client::Reply;
 use crate::engine::base::slot::key_slot;
 use crate::engine::export::rdb::file::Part;
+use crate::engine::export::stored::Form;
 use crate::node::overview::Info;
 use crate::numbers::Millis;
 use crate::shard::{SLOT_COUNT, SlotSet};
@@ -127,6 +129,19 @@ impl<'a> Keys<'a> {
         })
     }
 
+    /// The memory that a backup's databases took at its source, by the numbers that they get.
+    fn held_bytes(&self, metadata: &Metadata) -> BTreeMap<u64, u64> {
+        let Selection { from_database, to_database, .. } = self.selection;
+        let mut held = BTreeMap::new();
+        for database in metadata.manifest.iter().flat_map(|it| &it.databases) {
+            let number = database.number.into();
+            if from_database.is_none_or(|it| it == number) {
+                *held.entry(to_database.unwrap_or(number)).or_default() += database.bytes;
+            }
+        }
+        held
+    }
+
     /// Decodes the keys whose first parts `wants` accepts, a few at a time.
     pub(crate) fn decode(
         &self,
@@ -176,6 +191,8 @@ pub(crate) struct Plan {
     backup: Option<(Millis, u64)>,
     /// Why the files are only a part of the data.
     omissions: Vec<String>,
+    /// The dictionaries that the shards would get.
+    carriers: Carriers,
 }
 
 /// A key that has been decoded.
@@ -193,7 +210,7 @@ impl Plan {
         existing: Existing,
     ) -> Result<Self> {
         let (mut plan, databases) = (Self::default(), target.databases());
-        plan.inventory.layout = target.layout;
+        (plan.inventory.layout, plan.carriers) = (target.layout, Carriers::of(target)?);
         let mut scratch = Scratch::new(keys.now_ms);
         let (mut seen, mut occupied) = (KeySet::default(), vec![false; SLOT_COUNT.into()]);
         let mut covered = Some(SlotSet::default());
@@ -201,13 +218,11 @@ impl Plan {
             keys.files.iter().map(|it| it.slots.len()).sum::<usize>() > occupied.len();
         for file in keys.files {
             target.console.say(format!("Checking {}", file.name));
-            let mut batch: Vec<Measured> = Vec::new();
+            let (mut batch, before) = (Vec::<Measured>::new(), plan.inventory.sizes());
             let metadata = keys.read_unexpired(file, &mut |part, is_last| {
                 target.console.check_signals()?;
                 check_database(part.database, databases)?;
-                let (database, bytes) = (part.database, scratch.load(&part)?);
-                plan.inventory.parts.add(&part, bytes);
-                plan.inventory.add_part(&part, is_last, bytes);
+                let (database, bytes) = (part.database, plan.measure(target, &mut scratch, &part)?);
                 if !is_last {
                     return Ok(());
                 }
@@ -229,6 +244,7 @@ impl Plan {
                 Ok(())
             })?;
             plan.add_keys(target, &batch, existing)?;
+            plan.inventory.add_savings(&before, &keys.held_bytes(&metadata));
             covered = covered.zip(metadata.slots.as_ref()).map(|(all, own)| all.union(own));
             if metadata.is_aof {
                 plan.omissions.push(format!("{}: {AOF}", file.name));
@@ -243,17 +259,35 @@ impl Plan {
             }
         }
         let needed = keys.needed_slots()?;
-        match covered.map(|it| needed.without(&it)) {
+        plan.check_slots(covered.map(|it| needed.without(&it)), &occupied);
+        Ok(plan)
+    }
+
+    /// `missing` are the slots that no file has, if all files list theirs.
+    fn check_slots(&mut self, missing: Option<SlotSet>, occupied: &[bool]) {
+        match missing {
             Some(missing) if !missing.is_empty() => {
-                plan.omissions.push(format!("no file has slots {}", ranges(&missing)));
+                self.omissions.push(format!("no file has slots {}", ranges(&missing)));
             }
-            None if let Some(gap) = gap(&occupied) => plan.omissions.push(format!(
+            None if let Some(gap) = gap(occupied) => self.omissions.push(format!(
                 "slots {} have no keys, so the file of a shard seems to be missing",
                 ranges(&gap)
             )),
             _ => {}
         }
-        Ok(plan)
+    }
+
+    /// The memory that a key takes so far, in the form in which its shard will get it.
+    fn measure(&mut self, target: &Cluster<'_>, scratch: &mut Scratch, part: &Part) -> Result<u64> {
+        let form = self.carriers.form(target, part);
+        if let (Some(Form::WithDictionary), Some(dictionary)) = (form, &part.dictionary) {
+            self.inventory.add_dictionary(part.database, &part.key, dictionary.footprint() as u64);
+        }
+        let plain = form.filter(|it| *it == Form::Plain).and_then(|it| part.in_form(it));
+        let part = plain.as_ref().unwrap_or(part);
+        let bytes = scratch.load(part)?;
+        self.inventory.parts.add(part, bytes);
+        Ok(bytes)
     }
 
     /// Precondition: the keys are in one database.

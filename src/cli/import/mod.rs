@@ -29,6 +29,7 @@ pub(crate) mod backups;
 mod census;
 pub(crate) mod cluster;
 pub(crate) mod compare;
+mod dictionaries;
 mod fence;
 pub(crate) mod files;
 mod follow;

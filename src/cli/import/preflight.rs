@@ -1,7 +1,9 @@
 //! Checks that the cluster can take the data, before anything is changed.
 //!
 //! Values are decoded in this process, which shows whether they are supported and how much memory
-//! they will take. Files are measured completely, and a server by a sample.
+//! they will take. Files are measured completely, and a server by a sample. A backup has the stored
+//! bytes of its compressed values. One of version 0.8 only says how much memory they took. Any
+//! other data counts at its plain size.
 
 use std::collections::BTreeMap;
 
@@ -20,11 +22,13 @@ use crate::node::host::clock::unix_seconds;
 use crate::node::overview::Info;
 use crate::node::redis::import::preflight as rules;
 use crate::node::redis::import::sample::{Sample, SampleSize, Sizes, check_types};
-use crate::node::redis::import::savings::{Key, Savings};
 use crate::shard::{Layout, SLOT_COUNT, SlotSet};
 
 /// DUMP of a larger value would block the source.
 const SAMPLE: SampleSize = SampleSize { keys: 1000, value_bytes: 0..=1 << 20 };
+
+/// A smaller difference from a backup's size, as a divisor, is due to encodings.
+const SAVED_SHARE_MIN: u64 = 32;
 
 /// What is to be written.
 pub(crate) struct Inventory {
@@ -38,7 +42,6 @@ pub(crate) struct Inventory {
     pub(crate) largest_key: u64,
     pub(crate) parts: Parts,
     pub(crate) is_estimate: bool,
-    savings: Savings,
 }
 
 /// The memory that the huge parts take while they are decoded.
@@ -66,6 +69,8 @@ struct Measured {
     keys: u64,
     bytes: u64,
     replaced: u64,
+    /// How much less they took where they were backed up, since they were compressed.
+    saved: u64,
 }
 
 /// What one memory limit would have to hold.
@@ -94,29 +99,33 @@ impl Inventory {
         measured.replaced += replaced;
     }
 
-    /// Samples a key for the estimate of compression. `bytes` is its memory so far.
-    pub(crate) fn add_part(&mut self, part: &Part, is_last: bool, bytes: u64) {
-        if is_last && !part.goes_on {
-            let (database, has_ttl) = (part.database, part.deadline_ms.is_some());
-            self.savings.add(Key {
-                database,
-                name: &part.key,
-                payload: &part.payload,
-                has_ttl,
-                bytes,
-            });
+    /// Records a compression dictionary that comes with a key.
+    pub(crate) fn add_dictionary(&mut self, database: u64, key: &[u8], bytes: u64) {
+        self.bytes.add(self.layout.imported_slot(database, key), bytes);
+        self.databases.entry(database).or_default().bytes += bytes;
+    }
+
+    /// The size of each database so far.
+    pub(crate) fn sizes(&self) -> BTreeMap<u64, u64> {
+        self.databases.iter().map(|(number, it)| (*number, it.bytes)).collect()
+    }
+
+    /// Records how much the databases of a backup took at its source. If its keys take more here,
+    /// they were compressed there. `before` are the [sizes](Self::sizes) without them.
+    pub(crate) fn add_savings(&mut self, before: &BTreeMap<u64, u64>, held: &BTreeMap<u64, u64>) {
+        for (database, measured) in &mut self.databases {
+            let plain = measured.bytes - before.get(database).unwrap_or(&0);
+            let saved = held.get(database).map_or(0, |held| plain.saturating_sub(*held));
+            measured.saved += if saved > plain / SAVED_SHARE_MIN { saved } else { 0 };
         }
     }
 
-    /// The share of a database's memory that a shard can save by compression.
+    /// The share of a database's memory that a shard can save by compressing it again.
     fn saved_share(&self, database: u64, shard: &Info) -> f64 {
-        let policy = shard.text("maxmemory_policy");
-        let applies = shard.number("compression_enabled").is_some()
-            && policy != "noeviction"
+        let applies = shard.text("maxmemory_policy") != "noeviction"
             && !shard.database_stats().any(|(number, it)| number == database && it.is_protected);
         let Some(measured) = self.databases.get(&database).filter(|_| applies) else { return 0.0 };
-        let saved = self.savings.of(database, policy.starts_with("volatile"));
-        (saved as f64 / measured.bytes.max(1) as f64).min(1.0)
+        measured.saved as f64 / measured.bytes.max(1) as f64
     }
 
     /// About the plain size of a database's keys in these slots.
@@ -208,7 +217,6 @@ impl Default for Inventory {
             largest_key: 0,
             parts: Parts::default(),
             is_estimate: false,
-            savings: Savings::default(),
         }
     }
 }
@@ -392,7 +400,7 @@ pub(crate) fn sample(
         if server.allows_reads()? {
             for database in primary.counts().into_keys() {
                 let sizes = sample.take(&mut server, database, &mut |server, keys| {
-                    decode(server, database, keys, (&mut scratch, &mut inventory))
+                    decode(server, database, keys, &mut scratch)
                 })?;
                 sizes.iter().for_each(|(key, bytes)| inventory.add(database, key, *bytes, 0));
             }
@@ -414,14 +422,13 @@ fn decode(
     server: &mut Server<'_>,
     database: u64,
     mut keys: &[Vec<u8>],
-    (scratch, inventory): (&mut Scratch, &mut Inventory),
+    scratch: &mut Scratch,
 ) -> Result<Sizes> {
     let mut sizes = Sizes::new();
     while !keys.is_empty() {
         for whole in dump(server, database, &mut keys, unix_seconds() * 1000)? {
-            split(&whole, &mut |part, is_last| {
+            split(&whole, &mut |part, _| {
                 let bytes = scratch.load(&part)?;
-                inventory.add_part(&part, is_last, bytes);
                 sizes.insert(part.key, bytes);
                 Ok(())
             })?;

@@ -1,6 +1,7 @@
 //! Pipelines of requests, which the source, the cluster and an engine in this process all run.
 
 use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
 
 use crate::base::random::Random;
 use crate::cli::job::{Error, Result};
@@ -11,7 +12,9 @@ use crate::engine::base::reply;
 use crate::engine::command::batch::Command;
 use crate::engine::command::lookup;
 use crate::engine::export::rdb::file::Part;
+use crate::engine::export::stored::{Carrier, Form};
 use crate::engine::keyspace::digest_of;
+use crate::engine::types::string::compression::Dictionary;
 use crate::level::{Feature, Level};
 use crate::node::overview::{Info, part};
 use crate::numbers::Millis;
@@ -28,6 +31,8 @@ pub(crate) struct Request {
     key_at: usize,
     /// That of the key which it stores.
     pub(crate) deadline_ms: Option<Millis>,
+    /// What its payload names, but does not include.
+    pub(crate) dictionary: Option<Arc<Dictionary>>,
 }
 
 impl Request {
@@ -36,7 +41,7 @@ impl Request {
         let mut arguments: Vec<Vec<u8>> = command.split(' ').map(Vec::from).collect();
         let key_at = arguments.len();
         arguments.extend([key].iter().chain(rest).map(|it| it.to_vec()));
-        Self { arguments, key_at, deadline_ms: None }
+        Self { arguments, key_at, deadline_ms: None, dictionary: None }
     }
 
     /// Stores a part under this key and deadline, where 0 stands for none.
@@ -52,7 +57,20 @@ impl Request {
         let usage = usage.or(part.use_counter.map(|it| ("FREQ", it.to_string())));
         rest.extend(usage.iter().flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]));
         let deadline_ms = Some(deadline_ms).filter(|it| *it > 0);
-        Self { deadline_ms, ..Self::new("RESTORE", key, &rest) }
+        Self {
+            deadline_ms,
+            dictionary: part.dictionary.clone(),
+            ..Self::new("RESTORE", key, &rest)
+        }
+    }
+
+    /// Includes the dictionary in the payload.
+    pub(crate) fn add_dictionary(&mut self) {
+        let payload = &mut self.arguments[self.key_at + 2];
+        let convert = |it| Form::WithDictionary.convert(payload, &it);
+        if let Some(converted) = self.dictionary.take().and_then(convert) {
+            *payload = converted;
+        }
     }
 
     /// Makes a RESTORE fail with BUSYKEY rather than replace a held lock.
@@ -109,17 +127,20 @@ pub(crate) trait Store {
 /// and has only one database.
 pub(crate) struct Scratch {
     engine: Engine,
+    carrier: Carrier,
 }
 
 impl Scratch {
     pub(crate) fn new(now_ms: Millis) -> Self {
         let mut engine = Engine::new(0);
         engine.begin_entry(1, now_ms);
-        Self { engine }
+        engine.set_level(Level::HIGHEST);
+        Self { engine, carrier: Carrier::new(usize::MAX) }
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.engine.keyspace.memory() > SCRATCH_BYTES
+        let keyspace = &self.engine.keyspace;
+        keyspace.memory() > SCRATCH_BYTES || keyspace.spare_dictionaries() == 0
     }
 
     pub(crate) fn set_time(&mut self, now_ms: Millis) {
@@ -131,7 +152,10 @@ impl Scratch {
         if !part.goes_on && self.is_full() {
             *self = Self::new(self.engine.keyspace.clock_ms());
         }
-        let request = Request::store(part, &part.key, part.deadline_ms.unwrap_or(0), true);
+        let mut request = Request::store(part, &part.key, part.deadline_ms.unwrap_or(0), true);
+        if part.dictionary.as_ref().is_some_and(|it| self.carrier.form(0, it) != Form::Stored) {
+            request.add_dictionary();
+        }
         if let Reply::Error(why) = self.call(&request) {
             let key = quote(&part.key);
             return Err(Error::Failed(format!("the cluster cannot load key {key}: {why}")));

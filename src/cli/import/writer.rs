@@ -9,6 +9,7 @@ use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use super::cluster::Cluster;
+use super::dictionaries::Carriers;
 use super::files::{Visit, has_expiring_elements};
 use super::options::Existing;
 use super::store::{BATCH_KEYS, KeySet, Request, Store, quote};
@@ -17,6 +18,7 @@ use crate::cli::job::{Error, Result, count, random_id};
 use crate::client::{self, Reply};
 use crate::engine::base::slot::key_slot;
 use crate::engine::export::rdb::file::{PART_BYTES, Part};
+use crate::engine::export::stored::NO_DICTIONARY;
 use crate::engine::types::string::compression::LOAD_WAIT;
 use crate::node::overview::Info;
 use crate::numbers::Millis;
@@ -65,6 +67,7 @@ pub(crate) struct Writer<'t, 'a> {
     swept: BTreeSet<u64>,
     /// The shards that compress values.
     compressing: Vec<String>,
+    carriers: Carriers,
     expected: u64,
     pub(crate) written: u64,
     /// The keys that were left alone because they exist, or are held locks.
@@ -86,7 +89,7 @@ impl<'t, 'a> Writer<'t, 'a> {
         if existing == Existing::Flush {
             target.call_all(&[b"FLUSHALL"])?;
         }
-        let infos = target.infos()?;
+        let (infos, carriers) = (target.infos()?, Carriers::of(target)?);
         let shards = target.shards().iter().zip(&infos);
         let compressing = shards.filter(|(_, info)| info.number("compression_enabled") == Some(1));
         let bounds = compressing.clone().filter_map(|(_, info)| info.number("mem_bound"));
@@ -102,6 +105,7 @@ impl<'t, 'a> Writer<'t, 'a> {
             batch_bytes: 0,
             temporary: None,
             swept: BTreeSet::new(),
+            carriers,
             expected,
             written: 0,
             kept: KeySet::default(),
@@ -161,6 +165,8 @@ impl<'t, 'a> Writer<'t, 'a> {
         if !is_last {
             return self.prepare(part).and_then(|()| self.build(part, false));
         }
+        let converted = self.carriers.form(self.target, part).and_then(|it| part.in_form(it));
+        let part = converted.as_ref().unwrap_or(part);
         let deadline_ms = part.deadline_ms.unwrap_or(0);
         let request = Request::store(part, &part.key, deadline_ms, self.replaces);
         self.batch.push(request.keeping_lock().keeping_relative(part, self.target.level).sized());
@@ -177,11 +183,21 @@ impl<'t, 'a> Writer<'t, 'a> {
         let since = Instant::now();
         while !self.batch.is_empty() {
             let replies = self.target.run(self.database, &self.batch)?;
-            let mut refusal = None;
+            let (mut refusal, mut resent) = (None, BTreeSet::new());
             for (mut request, reply) in std::mem::take(&mut self.batch).into_iter().zip(replies) {
                 match reply {
                     Reply::Error(why) if why.starts_with("BUSYKEY") => {
                         self.kept.insert(self.database, request.key());
+                    }
+                    // The key that brought it was skipped, or is gone.
+                    Reply::Error(why)
+                        if why == NO_DICTIONARY
+                            && let Some(id) = request.dictionary.as_ref().map(|it| it.id()) =>
+                    {
+                        if resent.insert(id) {
+                            request.add_dictionary();
+                        }
+                        self.batch.push(request);
                     }
                     Reply::Error(why) => {
                         if !request.allow_overshoot(&why) {

@@ -4,4 +4,5 @@
 pub(crate) mod effects;
 pub mod rdb;
 pub(crate) mod records;
+pub(crate) mod stored;
 pub(crate) mod transfer;

@@ -147,6 +147,11 @@ impl Info {
         })
     }
 
+    /// How many compression dictionaries each database can adopt. Version 0.8 adopts none.
+    pub(crate) fn spare_dictionaries(&self) -> usize {
+        self.number("compression_spare_dictionaries").unwrap_or(0) as usize
+    }
+
     /// The name and the statistics of each command that has been called.
     pub(crate) fn commands(&self) -> impl Iterator<Item = (&str, &str)> {
         self.all().filter_map(|(name, value)| Some((name.strip_prefix("cmdstat_")?, value)))

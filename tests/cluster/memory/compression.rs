@@ -6,9 +6,10 @@ use std::ops::Range;
 use support::client::{Client, Value};
 use support::cluster::{Cluster, Layout, check_digests, wait_until_applied};
 use support::node::Node;
-use support::process::{binary, run_tool};
+use support::process::{binary, free_ports, run_tool};
 use support::rng::Rng;
 use support::scratch::Scratch;
+use support::servers;
 use support::shards::Shards;
 use support::wait::{self, LONG};
 
@@ -91,8 +92,7 @@ fn intact_keys(client: &mut Client, keys: Range<u64>) -> u64 {
 fn check_brought_back(node: &Node, (keys, count): &(Range<u64>, u64)) {
     let mut client = node.client();
     wait::until_true("the bound", LONG, || client.number::<u64>("used_memory") <= BOUND);
-    let found = intact_keys(&mut client, keys.clone());
-    assert!(found >= count * 95 / 100, "{found} of {count} keys");
+    assert_eq!(intact_keys(&mut client, keys.clone()), *count);
     assert_eq!(intact_keys(&mut protected_client(node), 0..PROTECTED_KEYS), PROTECTED_KEYS);
 }
 
@@ -145,32 +145,54 @@ fn a_cold_start_a_restore_and_an_import_bring_it_back() {
     let (source, folder) = (start(1, Layout::Folded, ""), Scratch::folder("backups"));
     enable(&mut source.client(0));
     let held = fill(&source[0]);
-    // A cold start compresses what was compressed, whatever the setting has become.
+    // What was compressed stays so, whatever the setting has become.
     assert_eq!(source.client(0).call("CONFIG SET compress-values no"), Value::ok());
     tool(&format!("backup {folder}"), &source[0]);
     let restarted = Cluster::listed(1, &format!("--layout folded {CACHE} --load {folder}"));
     let restarted = restarted.started();
     restarted[0].wait_for_level();
     check_brought_back(&restarted[0], &held);
+    let sizes = |node: &Node| {
+        ["used_memory", "compressed_values", "compressed_stored_bytes"]
+            .map(|it| node.number::<u64>(it))
+    };
+    assert_eq!(sizes(&restarted[0]), sizes(&source[0]));
     drop(restarted);
 
-    let target = start(1, Layout::Folded, "");
-    let restore = format!("restore {folder} --yes -p {}", target[0].port);
-    let (succeeded, output) = run_tool(&binary(), &restore);
-    assert!(!succeeded && output.contains("does not fit into memory"), "{output}");
-    assert!(output.contains("turn on compress-values"), "{output}");
-    enable(&mut target.client(0));
-    let output = tool(&format!("restore {folder} --yes"), &target[0]);
-    assert_eq!(output.contains("evicted"), target[0].number::<u64>("evicted_keys") > 0, "{output}");
-    check_brought_back(&target[0], &held);
+    let names = std::fs::read_dir(&folder.0).unwrap().map(|it| it.unwrap().file_name());
+    let name = names.map(|it| it.into_string().unwrap()).find(|it| it.ends_with(".rdb")).unwrap();
+    for program in [servers::redis(), servers::valkey()] {
+        let options = format!("--dir {folder} --dbfilename {name}");
+        let server = servers::start(&program, free_ports(1), &options);
+        server.wait_for("loading", "0");
+        assert_eq!(intact_keys(&mut server.client(), held.0.clone()), held.1, "{program}");
+    }
 
+    let target = start(1, Layout::Folded, "");
+    let output = tool(&format!("restore {folder} --yes"), &target[0]);
+    assert!(!output.contains("Warning"), "{output}");
+    check_brought_back(&target[0], &held);
+    assert_eq!(sizes(&target[0]), sizes(&source[0]));
+
+    // The key that brings the dictionary is skipped, since it exists.
     let mut client = target.client(0);
+    assert_eq!(client.call("FLUSHALL"), Value::ok());
+    let sets =
+        Vec::from_iter(held.0.clone().filter(|it| it % 50 != 0).map(|it| format!("SET k{it} new")));
+    client.pipeline(&sets).unwrap();
+    tool(&format!("restore {folder} --yes --keep-existing"), &target[0]);
+    assert_eq!(client.call("GET k100"), Value::bulk(&value(100)));
+
+    // A replica gets plain values.
+    enable(&mut client);
     assert_eq!(client.call("FLUSHALL"), Value::ok());
     client.call(&format!("REPLICAOF 127.0.0.1 {}", source[0].port));
     client.wait_for("master_link_status", "up");
     wait::until_true("the bound", LONG, || client.number::<u64>("used_memory") <= BOUND);
     assert_eq!(client.call("REPLICAOF NO ONE"), Value::ok());
-    check_brought_back(&target[0], &held);
+    let found = intact_keys(&mut client, held.0.clone());
+    assert!(found >= held.1 * 95 / 100, "{found} of {} keys", held.1);
+    assert_eq!(intact_keys(&mut protected_client(&target[0]), 0..PROTECTED_KEYS), PROTECTED_KEYS);
 
     assert_eq!(client.call("CONFIG SET maxmemory 2mb"), Value::ok());
     let output = tool(&format!("restore {folder} --yes --flush --ignore-size"), &target[0]);
@@ -192,7 +214,11 @@ fn its_slots_move_to_a_shard_that_could_not_hold_them_plain() {
     }
     let before = source.pipeline(&gets).unwrap();
     assert!(before.iter().filter(|it| **it != Value::Null).count() > 8000);
+    assert_eq!(source.call("CONFIG SET compress-values no"), Value::ok());
+    assert_eq!(target.call("CONFIG SET compress-values no"), Value::ok());
+    let compressed = source.number::<u64>("compressed_values");
     shards.migrate("{tag}", 0, added);
     assert!(target.pipeline(&gets).unwrap() == before);
+    assert!(target.number::<u64>("compressed_values") >= compressed);
     assert!(!shards.shards[0][0].log().contains("lacks the memory"), "it needed several attempts");
 }

@@ -4,6 +4,7 @@
 //! release to `released.txt`, add a section with its new kinds of data to `contents.txt`, and
 //! record its folders with `REWRITE=1 cargo test --test upgrade backups::`.
 
+mod compressed;
 mod contents;
 mod payloads;
 mod record;

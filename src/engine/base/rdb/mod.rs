@@ -95,6 +95,8 @@ pub(crate) mod kind {
     pub(crate) const SET_LISTPACK_EX: u8 = 34;
     /// A set with member TTLs: as [`HASH_METADATA`], without the values.
     pub(crate) const SET_METADATA: u8 = 35;
+    /// Mayfly's own, and only in payloads: see [`crate::engine::export::stored`].
+    pub(crate) const STORED: u8 = 98;
     /// Mayfly's own, and only for RAFT.EXTEND: the code of a data type, the next piece of a value
     /// in that type's format, and a byte that says whether it is the last.
     pub(crate) const CONTINUATION: u8 = 99;

@@ -51,9 +51,11 @@ pub(crate) struct Manifest {
     pub(crate) map: ShardMap,
     /// Files before version 0.8 lack this.
     pub(crate) flushes: Option<Flushes>,
-    /// What compression has saved. The file has plain values, so `bytes` holds only if the loader
-    /// compresses them again.
+    /// What compression has saved.
     pub(crate) saved_bytes: u64,
+    /// The file has the stored bytes of those values. Files before version 0.9 do not, so `bytes`
+    /// holds only if the loader compresses them again.
+    pub(crate) has_stored_bytes: bool,
     /// The memory that loading takes besides the data, or 0 if that is little. It is known only
     /// after the last key, and is therefore stored in a [`trailer`].
     pub(crate) largest_element: u64,
@@ -131,6 +133,7 @@ impl Manifest {
             map: shard.map(|it| ShardMap::of(it.view())).unwrap_or_default(),
             flushes: Some(state.flushes.clone()),
             saved_bytes: keyspace.saved_bytes() as u64,
+            has_stored_bytes: keyspace.saved_bytes() > 0,
             largest_element: 0,
         }
     }
@@ -155,7 +158,9 @@ impl Manifest {
         let flushes = self.flushes.as_ref().map(Flushes::encode);
         let saved =
             (flushes.is_some() && self.saved_bytes > 0).then(|| self.saved_bytes.to_string());
-        join(numbers.iter().map(u64::to_string).chain(rest).chain(flushes).chain(saved))
+        let stored = (saved.is_some() && self.has_stored_bytes).then(|| "1".to_owned());
+        let optional = [flushes, saved, stored].into_iter().flatten();
+        join(numbers.iter().map(u64::to_string).chain(rest).chain(optional))
     }
 
     pub(crate) fn decode(value: &[u8]) -> Option<Self> {
@@ -183,6 +188,7 @@ impl Manifest {
             map: ShardMap::decode(text(14).unwrap_or_default(), text(15).unwrap_or_default())?,
             flushes: text(16).and_then(Flushes::decode),
             saved_bytes: number(17).unwrap_or(0),
+            has_stored_bytes: number(18) == Some(1),
             largest_element: 0,
         })
     }

@@ -3,16 +3,17 @@
 //! No Redis before 8.12 can load a set with member TTLs. The file therefore has every set in the
 //! plain encoding, followed by its TTLs in auxiliary fields, which Redis and Valkey skip.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use crate::base::shared_bytes::SharedBytes;
 use crate::engine::base::rdb::{
-    FieldDeadlines, OVERSIZED_BYTES, VERSION, VERSION_EXPIRING, VERSION_VALKEY, Window, Writer,
-    crc64, kind,
+    FOOTER_BYTES, FieldDeadlines, OVERSIZED_BYTES, VERSION, VERSION_EXPIRING, VERSION_VALKEY,
+    Window, Writer, crc64, kind,
 };
 use crate::engine::base::settings::Settings;
 use crate::engine::export::rdb::backup::{self, Manifest};
+use crate::engine::export::rdb::file::stored::{DICTIONARY, STORED};
 use crate::engine::export::rdb::file::{
     ABSOLUTE, MEMBER_TTLS, PART_BYTES, SHARD_SLOTS, SPREAD_DATABASES, opcode,
 };
@@ -23,6 +24,7 @@ use crate::engine::state::replicated::Replicated;
 use crate::engine::state::scripts::portable::for_redis;
 use crate::engine::types::resume::{self, Position};
 use crate::engine::types::set::Set;
+use crate::engine::types::string::compression::CompressedRef;
 use crate::engine::types::value::ValueRef;
 use crate::shard::SlotSet;
 
@@ -50,6 +52,8 @@ pub(crate) struct FileWriter {
     users: Option<(Arc<Acl>, usize)>,
     /// For a backup, what a reader assumes of the next deadline. See [`ABSOLUTE`].
     is_absolute: Option<bool>,
+    /// For a backup, the ids of the dictionaries that are written.
+    dictionaries: Option<BTreeSet<u64>>,
     /// The flushed tables that precede the current keys, and how many are written.
     flush: Option<(SavedFlush, usize)>,
     /// The node has freed one of them.
@@ -127,6 +131,7 @@ impl FileWriter {
             progress,
             users: None,
             is_absolute: None,
+            dictionaries: None,
             flush: None,
             is_aborted: false,
         }
@@ -147,6 +152,7 @@ impl FileWriter {
     fn write_state(&mut self, state: &Replicated, manifest: &Manifest) {
         self.field(backup::MANIFEST, &manifest.encode());
         (self.largest_element, self.is_absolute) = (Some(0), Some(false));
+        self.dictionaries = Some(BTreeSet::new());
         let defaults = Settings::default();
         for value in state.settings.all_values().filter(|it| *it != defaults.value_of(it.key())) {
             let pair = [value.key().setting().name, &value.to_string()];
@@ -326,6 +332,17 @@ impl FileWriter {
         self.ready.push_back(std::mem::take(&mut self.out.bytes).into());
     }
 
+    /// Writes the fields that precede a compressed value in a backup. Returns its DUMP payload.
+    fn write_stored(&mut self, compressed: CompressedRef<'_>, value: ValueRef<'_>) -> Vec<u8> {
+        let (id, payload) = (compressed.dictionary.id(), super::dump(value));
+        if self.dictionaries.as_mut().is_some_and(|written| written.insert(id)) {
+            self.field(DICTIONARY, compressed.dictionary.bytes());
+        }
+        let footer = &payload[payload.len() - FOOTER_BYTES..];
+        self.field(STORED, &[footer, &id.to_le_bytes(), compressed.stored].concat());
+        payload
+    }
+
     /// Writes everything that precedes a key's items. Returns `None` if there is nothing more to
     /// write.
     fn begin_entry(&mut self, database: u8, entry: EntryRef<'_>) -> Option<Position> {
@@ -339,10 +356,18 @@ impl FileWriter {
             self.is_absolute = Some(is_absolute);
             self.field(ABSOLUTE, if is_absolute { b"1" } else { b"0" });
         }
+        let compressed = entry.value.compressed().filter(|_| self.dictionaries.is_some());
+        let dumped = compressed.map(|it| self.write_stored(it, entry.value));
         let out = &mut self.out;
         if entry.deadline_ms != 0 {
             out.byte(opcode::EXPIRE_TIME_MS);
             out.raw(&entry.deadline_ms.to_le_bytes());
+        }
+        if let Some(payload) = dumped {
+            out.byte(payload[0]);
+            out.string(entry.key);
+            out.raw(&payload[1..payload.len() - FOOTER_BYTES]);
+            return None;
         }
         if let ValueRef::String(string) = entry.value
             && let Some(long) = string.shared()

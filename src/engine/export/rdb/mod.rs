@@ -167,7 +167,7 @@ fn has_kind(version: u16, kind: u8) -> bool {
 }
 
 /// Verifies a payload's checksum, and returns its body and version.
-fn body_of(payload: &[u8]) -> Result<(&[u8], u16)> {
+pub(super) fn body_of(payload: &[u8]) -> Result<(&[u8], u16)> {
     let Some((body, footer)) = payload.split_last_chunk::<FOOTER_BYTES>() else {
         return Err(RdbError::Footer);
     };

@@ -9,6 +9,7 @@
 //! command ...                            an effect, as for a Redis replica
 //! ABSOLUTE key [field]                   the deadline is a Unix time; since level 9
 //! DATE time                              the date of a backup of the source; since level 9
+//! STORED key deadline payload            stores a compressed value; since level 9
 //! IN database operation ...              an operation on a key outside database 0
 //! ```
 
@@ -18,6 +19,7 @@ use crate::engine::base::skew::TargetClock;
 use crate::engine::export::records::{Layout, Records, Sink};
 
 pub(crate) const RECORDS: &[u8] = b"RECORDS";
+pub(crate) const STORED: &[u8] = b"STORED";
 pub(crate) const REPLAY: &[u8] = b"REPLAY";
 pub(crate) const GRANT: &[u8] = b"GRANT";
 pub(crate) const TOKEN: &[u8] = b"TOKEN";

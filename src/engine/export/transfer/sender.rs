@@ -4,13 +4,14 @@
 use std::mem;
 
 use super::LACKS_MEMORY;
-use super::payload::{self, DATE, GRANT, MARK, RecordSink, TOKEN};
+use super::payload::{self, DATE, GRANT, MARK, RecordSink, STORED, TOKEN};
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::records::CHUNK_BYTES;
 use crate::engine::base::reply::{Reply, first_reply_len};
 use crate::engine::base::skew::TargetClock;
 use crate::engine::export::effects::Effects;
 use crate::engine::export::records::{self, Bookmark, Records, Sink};
+use crate::engine::export::stored::{Carrier, Form, Stored};
 use crate::engine::keyspace::{EntryRef, Keyspace, Place, Visit, WalkProgress};
 use crate::engine::state::locks::{Grant, is_owned};
 use crate::engine::state::replicated::Replicated;
@@ -76,13 +77,18 @@ pub(crate) struct Sender {
     /// Where to continue in the table of locks.
     next_lock: Option<Place>,
     clock: TargetClock,
+    carrier: Carrier,
+    /// The target may lack slots for the dictionaries, and then gets plain values.
+    expands: bool,
 }
 
 impl Sender {
-    /// `room` is the free memory of the target.
-    pub(crate) fn new(state: &Replicated, slots: &SlotSet, room: usize) -> Self {
+    /// `room` is the free memory of the target, which can adopt `spare` dictionaries.
+    pub(crate) fn new(state: &Replicated, slots: &SlotSet, room: usize, spare: usize) -> Self {
         let keyspace = &state.keyspace;
-        let growth = if keyspace.compresses_values() { 0 } else { keyspace.saved_bytes() };
+        let expands = spare < keyspace.most_dictionaries();
+        let stays_plain = expands && !keyspace.compresses_values();
+        let growth = if stays_plain { keyspace.saved_bytes() } else { 0 };
         Self {
             slots: slots.clone(),
             phase: match keyspace.memory() + growth <= room {
@@ -100,6 +106,8 @@ impl Sender {
             marked_ms: 0,
             next_lock: Some((0, SmallBytes::new(b""))),
             clock: TargetClock::default(),
+            carrier: Carrier::new(spare),
+            expands,
         }
     }
 
@@ -139,7 +147,7 @@ impl Sender {
     pub(crate) fn bytes_left(&self, keyspace: &Keyspace) -> usize {
         let keys: usize = keyspace.numbers().map(|database| keyspace.len(database)).sum();
         let left = self.progress.keys_total.saturating_sub(self.progress.keys) as usize;
-        let bytes = keyspace.memory() + keyspace.saved_bytes();
+        let bytes = keyspace.memory() + if self.expands { keyspace.saved_bytes() } else { 0 };
         if self.is_copying() { bytes / keys.max(left).max(1) * left } else { 0 }
     }
 
@@ -189,8 +197,9 @@ impl Sender {
         let cursor = keyspace.scan_all(cursor, MEASURED_PER_CALL, |database, entry| {
             if self.slots.contains(keyspace.layout().slot(database, entry.key)) {
                 bytes += entry.footprint();
-                // Values arrive plain, and shards share the setting.
-                let plain = entry.value.compressed().filter(|_| !keyspace.compresses_values());
+                // Shards share the setting, so the target compresses plain values if this one does.
+                let stays_plain = self.expands && !keyspace.compresses_values();
+                let plain = entry.value.compressed().filter(|_| stays_plain);
                 bytes += plain.map_or(0, |it| it.len().saturating_sub(it.stored.len()));
             }
         });
@@ -203,15 +212,37 @@ impl Sender {
     }
 
     fn visit(&mut self, database: u8, entry: EntryRef<'_>, goal: usize) -> Visit {
+        let is_written = self.unfinished.is_none() && self.write_stored(database, entry);
         let mut sink =
             RecordSink { records: &mut self.records, out: &mut self.out, clock: self.clock };
-        self.unfinished = records::write(&mut sink, database, entry, self.unfinished.take(), goal);
+        if !is_written {
+            let bookmark = self.unfinished.take();
+            self.unfinished = records::write(&mut sink, database, entry, bookmark, goal);
+        }
         self.progress.keys += u64::from(self.unfinished.is_none());
         match self.unfinished {
             Some(_) => Visit::Again,
             None if sink.written() < goal => Visit::Next,
             None => Visit::Pause,
         }
+    }
+
+    /// Writes a value in its stored form, if it is compressed and the target can take that.
+    fn write_stored(&mut self, database: u8, entry: EntryRef<'_>) -> bool {
+        let Some(value) = entry.value.compressed() else { return false };
+        let dictionary = match self.carrier.form(database.into(), value.dictionary) {
+            Form::Stored => None,
+            Form::WithDictionary => Some(value.dictionary.bytes()),
+            Form::Plain => return false,
+        };
+        // The previous key may have an open record, and must be complete first.
+        self.cut_records();
+        let stored = Stored { id: value.dictionary.id(), dictionary, bytes: value.stored }.encode();
+        let deadline = self.clock.deadline(entry.deadline()).bits().to_le_bytes();
+        let number = database.to_string();
+        let words = [Effects::IN, number.as_bytes(), STORED, entry.key, &deadline, &stored];
+        payload::write(&mut self.out, &words[if database == 0 { 2 } else { 0 }..], &[]);
+        true
     }
 
     /// Fails if the target has fallen too far behind.

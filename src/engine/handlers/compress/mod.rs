@@ -17,6 +17,7 @@ use crate::engine::command::Effect::Nothing;
 use crate::engine::command::batch::Command;
 use crate::engine::command::{CommandId, CommandSpec, Docs, Flags, Forward, Keys, reach, spec};
 use crate::engine::types::string::compression::{Dictionary, LENGTHS};
+use crate::level::Feature;
 
 /// The plain bytes that one command may cover, which take about 10 ms to decode.
 const COMMAND_BYTES_MAX: usize = 4 << 20;
@@ -94,7 +95,10 @@ fn dictionary(
     let is_old = |key: &&[u8]| keyspace.peek(database, key).is_some_and(|it| it.version() <= index);
     let is_wanted = bytes.is_empty()
         || keys.iter().any(is_old) && new.footprint() <= keyspace.memory_in(database) / 2;
-    Ok(is_wanted && keyspace.install_dictionary(database, new))
+    Ok(match context.level.has(Feature::StoredPayloads) && keyspace.is_being_loaded() {
+        true => is_wanted && keyspace.add_dictionary(database, new),
+        false => is_wanted && keyspace.install_dictionary(database, new),
+    })
 }
 
 /// Whether a command that is not marked `amplifies` may store a compressed value as a plain one.

@@ -14,8 +14,9 @@ use crate::engine::command::Cost::Linear;
 use crate::engine::command::Effect::Whole;
 use crate::engine::command::{Categories, CommandSpec, Docs, Flags, Keys, access};
 use crate::engine::export::rdb::{self, Loaded, RdbError};
+use crate::engine::export::stored::{NO_DICTIONARY, Stored};
 use crate::engine::handlers::options::TimeForm;
-use crate::engine::keyspace::Deadline;
+use crate::engine::keyspace::{Deadline, Unusable};
 use crate::engine::types::hash::rdb::check_field_deadlines;
 use crate::engine::types::stream;
 use crate::engine::types::string::Digits;
@@ -135,16 +136,7 @@ pub(super) fn restore_within(
     let Ok(ttl_ms) = u64::try_from(integer(arguments[1])?) else {
         return Err(CommandError::text("ERR Invalid TTL value, must be >= 0"));
     };
-    let loaded = rdb::load_allowing(payload, allowance).map_err(|error| match error {
-        RdbError::Footer => CommandError::text("ERR DUMP payload version or checksum are wrong"),
-        RdbError::Format => CommandError::text("ERR Bad data format"),
-        RdbError::TooLarge => CommandError::OverBudget,
-    })?;
-    let mut value = match loaded {
-        Loaded::String(Cow::Borrowed(bytes)) => Value::String(context.keyspace.string_of(bytes)),
-        Loaded::String(Cow::Owned(bytes)) => Value::String(StringValue::from_shared(bytes.into())),
-        Loaded::Other(value) => value,
-    };
+    let mut value = load(context, payload, allowance)?;
     check_field_deadlines(&value)?;
     context.mark_decoded(&mut value);
     context.request.work.add_result(value.view().element_count(), 0);
@@ -181,6 +173,31 @@ pub(super) fn restore_within(
     Ok(())
 }
 
+fn load(context: &mut Context<'_>, payload: &[u8], allowance: Allowance) -> Result<Value> {
+    if Stored::is_type_of(payload)
+        && context.level.has(Feature::StoredPayloads)
+        && let Some(stored) = Stored::decode(payload)
+    {
+        let adopted = context.keyspace.adopt(context.database, stored, allowance.room);
+        return adopted.map_err(|error| match error {
+            Unusable::NoDictionary => CommandError::text(NO_DICTIONARY),
+            Unusable::Invalid => BAD_FORMAT,
+            Unusable::TooLarge => CommandError::OverBudget,
+        });
+    }
+    let loaded = rdb::load_allowing(payload, allowance).map_err(|error| match error {
+        RdbError::Footer => CommandError::text("ERR DUMP payload version or checksum are wrong"),
+        RdbError::Format => BAD_FORMAT,
+        RdbError::TooLarge => CommandError::OverBudget,
+    })?;
+    Ok(match loaded {
+        Loaded::String(Cow::Borrowed(bytes)) => Value::String(context.keyspace.string_of(bytes)),
+        Loaded::String(Cow::Owned(bytes)) => Value::String(StringValue::from_shared(bytes.into())),
+        Loaded::Other(value) => value,
+    })
+}
+
+const BAD_FORMAT: CommandError = CommandError::text("ERR Bad data format");
 const GROW: Flags = Flags::of(&[Flags::WRITE, Flags::DENYOOM]);
 const COST: &str = "O(N) where N is the number of elements and bytes.";
 

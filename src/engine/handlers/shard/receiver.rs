@@ -15,10 +15,13 @@ use crate::engine::command::batch::Command;
 use crate::engine::command::{keys_of, lookup, spec};
 use crate::engine::export::effects::Effects;
 use crate::engine::export::records::{CONTINUES, FIRST, Head, Kind, Partial};
+use crate::engine::export::stored::Stored;
 use crate::engine::export::transfer::LACKS_MEMORY;
-use crate::engine::export::transfer::payload::{self, DATE, GRANT, MARK, RECORDS, REPLAY, TOKEN};
+use crate::engine::export::transfer::payload::{
+    self, DATE, GRANT, MARK, RECORDS, REPLAY, STORED, TOKEN,
+};
 use crate::engine::handlers::Context;
-use crate::engine::keyspace::{Deadline, Keyspace, Place};
+use crate::engine::keyspace::{Deadline, Keyspace, Place, Unusable};
 use crate::engine::state::locks::is_owned;
 use crate::engine::types::expiring::Expiring;
 use crate::engine::types::hash::Hash;
@@ -50,6 +53,8 @@ enum Failure {
     Diverged(String),
     #[error("the target shard has no database {0}; all shards need the same 'databases'")]
     NoDatabase(u8),
+    #[error("the target shard has dropped a compression dictionary of the source; try again")]
+    NoDictionary,
 }
 
 impl From<Malformed> for Failure {
@@ -162,6 +167,10 @@ impl Context<'_> {
                 let stored = store_records(self.keyspace, self.level, shape, blob);
                 self.keyspace.settle();
                 unit.is_open = stored?;
+            }
+            [STORED, key, deadline, payload] if self.level.has(Feature::StoredPayloads) => {
+                store_compressed(self.keyspace, (database, key), deadline, payload)?;
+                unit.is_open = false;
             }
             [MARK, expires_until, keys, keys_total] => {
                 unit.expires_until_ms = unsigned(expires_until).ok_or(Failure::Malformed)?;
@@ -307,6 +316,29 @@ fn check_database(keyspace: &Keyspace, database: u8) -> Result {
 
 fn number(digits: &[u8]) -> Result<u64> {
     unsigned(digits).filter(|number| *number <= NUMBER_MAX).ok_or(Failure::Malformed)
+}
+
+fn store_compressed(
+    keyspace: &mut Keyspace,
+    (database, key): (u8, &[u8]),
+    deadline: &[u8],
+    payload: &[u8],
+) -> Result {
+    let deadline = u64::from_le_bytes(deadline.try_into().or(Err(Failure::Malformed))?);
+    let stored = Stored::decode(payload).filter(|_| keyspace.is_incoming(database, key));
+    let (stored, room) = (stored.ok_or(Failure::Malformed)?, keyspace.room_for_incoming());
+    let headroom = keyspace.ceiling().headroom(keyspace.memory());
+    if payload.len() > room || 2 * payload.len() > headroom {
+        return Err(Failure::Memory);
+    }
+    let value = keyspace.adopt(database, stored, room.min(headroom)).map_err(|it| match it {
+        Unusable::NoDictionary => Failure::NoDictionary,
+        Unusable::Invalid => Failure::Malformed,
+        Unusable::TooLarge => Failure::Memory,
+    })?;
+    keyspace.store(database, key, value, StoredDeadline::from_bits(deadline).into());
+    keyspace.settle();
+    Ok(())
 }
 
 /// Returns whether the last key continues in a later record.

@@ -9,7 +9,7 @@ use super::scan::digest_of;
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::keyspace::table::{CompressionStats, Content, Dictionaries, RECORD_BYTES_MAX};
 use crate::engine::keyspace::{EntryRef, Keyspace};
-use crate::engine::types::string::compression::{Compressed, Dictionary, LENGTHS};
+use crate::engine::types::string::compression::{Compressed, Dictionary, LENGTHS, SLOTS};
 use crate::engine::types::string::{Digits, StringRef, StringValue};
 use crate::engine::types::value::{Value, ValueRef};
 
@@ -55,7 +55,7 @@ impl Gathered {
 
 /// The dictionaries of a database in a snapshot.
 pub(crate) struct SavedDictionaries<'a> {
-    pub(crate) slots: [Option<&'a [u8]>; 2],
+    pub(crate) slots: Vec<Option<&'a [u8]>>,
     pub(crate) current: usize,
 }
 
@@ -92,7 +92,7 @@ impl Keyspace {
         self.imports || self.migration.is_receiving()
     }
 
-    fn dictionaries(&self, database: u8) -> &Dictionaries {
+    pub(super) fn dictionaries(&self, database: u8) -> &Dictionaries {
         self.databases[database].table.dictionaries()
     }
 
@@ -103,7 +103,7 @@ impl Keyspace {
 
     pub(crate) fn needs_previous_dictionary(&self, database: u8) -> bool {
         let dictionaries = self.dictionaries(database);
-        dictionaries.is_needed(1 - dictionaries.current)
+        (0..SLOTS).any(|slot| slot != dictionaries.current && dictionaries.is_needed(slot))
     }
 
     pub(crate) fn compression_stats(&self) -> CompressionStats {
@@ -221,7 +221,7 @@ impl Keyspace {
         self.account.forget(old);
     }
 
-    fn change_dictionaries<T>(
+    pub(super) fn change_dictionaries<T>(
         &mut self,
         database: u8,
         change: impl FnOnce(&mut Dictionaries) -> T,
@@ -234,10 +234,16 @@ impl Keyspace {
         result
     }
 
-    /// Makes a dictionary the current one, unless values need both others. Returns whether it did.
+    /// Makes a dictionary the current one, unless values need two others. Returns whether it did.
     /// Precondition: there is no undo log.
     pub(in crate::engine) fn install_dictionary(&mut self, database: u8, new: Dictionary) -> bool {
-        self.change_dictionaries(database, |it| it.install(new))
+        self.change_dictionaries(database, |it| it.install(new, false))
+    }
+
+    /// Like [`Self::install_dictionary`], but drops none. A load sends each of its dictionaries
+    /// once, and the first value that needed it may be gone already.
+    pub(in crate::engine) fn add_dictionary(&mut self, database: u8, new: Dictionary) -> bool {
+        self.change_dictionaries(database, |it| it.install(new, true))
     }
 
     /// Without a dictionary, the next sweep would train one again.
@@ -265,9 +271,9 @@ impl Keyspace {
 
     /// `None` if the database has no dictionary.
     pub(crate) fn saved_dictionaries(&self, database: u8) -> Option<SavedDictionaries<'_>> {
-        let Dictionaries { slots, current, .. } = self.dictionaries(database);
-        let slots = slots.each_ref().map(|slot| slot.as_ref().map(|it| it.bytes()));
-        (slots != [None, None]).then_some(SavedDictionaries { slots, current: *current })
+        let it = self.dictionaries(database);
+        let slots = it.used_slots().iter().map(|slot| slot.as_ref().map(|it| it.bytes()));
+        (it.len() > 0).then(|| SavedDictionaries { slots: slots.collect(), current: it.current })
     }
 
     /// Returns false if they are invalid, or the database has some already.
@@ -277,11 +283,14 @@ impl Keyspace {
         number: u8,
         saved: SavedDictionaries<'_>,
     ) -> bool {
-        let slots = saved.slots.map(|it| it.and_then(Dictionary::new).map(Arc::new));
+        let saved_in = |slot: usize| saved.slots.get(slot).copied().flatten();
+        let slots: [_; SLOTS] =
+            std::array::from_fn(|at| saved_in(at).and_then(Dictionary::new).map(Arc::new));
         let is_valid = self.has_database(number)
             && self.saved_dictionaries(number).is_none()
-            && saved.current < slots.len()
-            && slots.iter().zip(saved.slots).all(|(new, old)| new.is_some() == old.is_some());
+            && saved.current < saved.slots.len()
+            && saved.slots.len() <= SLOTS
+            && slots.iter().zip(&saved.slots).all(|(new, old)| new.is_some() == old.is_some());
         if is_valid {
             self.change_dictionaries(number, |it| (it.slots, it.current) = (slots, saved.current));
         }
@@ -297,9 +306,9 @@ impl Keyspace {
     /// It is 0 if no database has a dictionary, and nothing is behind.
     pub(in crate::engine) fn digest_of_compression(&self) -> u128 {
         let digest = |database| {
-            let Dictionaries { slots, current, .. } = self.dictionaries(database);
-            let ids = slots.each_ref().map(|slot| slot.as_ref().map(|it| it.id()));
-            if ids == [None, None] { 0 } else { digest_of(&(database, ids, current)) }
+            let it = self.dictionaries(database);
+            let ids = it.used_slots().iter().map(|slot| slot.as_ref().map(|it| it.id()));
+            if it.len() == 0 { 0 } else { digest_of(&(database, Vec::from_iter(ids), it.current)) }
         };
         self.numbers().map(digest).fold(self.compression.is_behind.into(), u128::wrapping_add)
     }

@@ -1,6 +1,7 @@
 //! The methods of [`Keyspace`](super::Keyspace), by topic. Each coordinates several components, for
 //! example the table, the snapshot iterator and the undo log for a write.
 
+pub(super) mod adoption;
 pub(super) mod clients;
 pub(super) mod compression;
 pub(super) mod databases;

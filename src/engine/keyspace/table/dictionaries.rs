@@ -2,7 +2,13 @@
 
 use std::sync::Arc;
 
-use crate::engine::types::string::compression::{self, CompressedRef, Dictionary};
+use crate::engine::types::string::compression::{self, CompressedRef, Dictionary, SLOTS};
+
+/// The dictionaries that a table has for its own values: the current one, and its predecessor.
+const OWN_MAX: usize = 2;
+
+/// Senders leave the other slots to the table's own dictionaries.
+pub(crate) const ADOPTED_MAX: usize = SLOTS - OWN_MAX;
 
 /// The compressed values of a table, or of all.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -13,13 +19,13 @@ pub(crate) struct CompressionStats {
     pub(crate) dictionary_bytes: usize,
 }
 
-/// New values get the *current* dictionary. The other slot holds its predecessor until no value
-/// needs that.
+/// New values get the *current* dictionary. The other slots hold its predecessor, and those that
+/// came with values from elsewhere, until no value needs them.
 #[derive(Debug, Default)]
 pub(in crate::engine::keyspace) struct Dictionaries {
-    pub(crate) slots: [Option<Arc<Dictionary>>; 2],
+    pub(crate) slots: [Option<Arc<Dictionary>>; SLOTS],
     pub(crate) current: usize,
-    users: [usize; 2],
+    users: [usize; SLOTS],
     plain_bytes: usize,
     stored_bytes: usize,
 }
@@ -73,14 +79,49 @@ impl Dictionaries {
         }
     }
 
-    /// Makes a dictionary the current one, unless both slots are needed. Returns whether it did.
-    pub(crate) fn install(&mut self, dictionary: Dictionary) -> bool {
-        let Some(slot) = (0..self.slots.len()).find(|slot| !self.is_needed(*slot)) else {
-            return false;
+    /// Makes a dictionary the current one, unless two others are needed. Returns whether it did.
+    /// With `keeps_unused`, all are taken to be needed.
+    pub(crate) fn install(&mut self, dictionary: Dictionary, keeps_unused: bool) -> bool {
+        let is_free = |slot: &usize| match keeps_unused {
+            true => self.slots[*slot].is_none(),
+            false => !self.is_needed(*slot),
         };
-        self.prune(false);
+        let is_due = self.current().is_none() || (0..SLOTS).filter(is_free).count() > ADOPTED_MAX;
+        let Some(slot) = (0..SLOTS).find(is_free).filter(|_| is_due) else { return false };
+        if !keeps_unused {
+            self.prune(false);
+        }
         (self.slots[slot], self.current) = (Some(Arc::new(dictionary)), slot);
         true
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.slots.iter().flatten().count()
+    }
+
+    /// The slots up to the last that is in use, but at least the two that level 8 has.
+    pub(crate) fn used_slots(&self) -> &[Option<Arc<Dictionary>>] {
+        let last = self.slots.iter().rposition(Option::is_some).unwrap_or(0).max(self.current);
+        &self.slots[..OWN_MAX.max(last + 1)]
+    }
+
+    pub(crate) fn find(&self, id: u64) -> Option<(usize, &Arc<Dictionary>)> {
+        let has_id =
+            |slot: usize| Some((slot, self.slots[slot].as_ref().filter(|it| it.id() == id)?));
+        (0..SLOTS).find_map(has_id)
+    }
+
+    pub(crate) fn empty_slot(&self) -> Option<usize> {
+        self.slots.iter().position(Option::is_none)
+    }
+
+    /// Fills an empty slot. The sweep soon moves all values to a current dictionary that is short,
+    /// so a longer one takes its place.
+    pub(crate) fn adopt(&mut self, slot: usize, new: Arc<Dictionary>) {
+        if self.current().is_none_or(|it| it.is_short() && it.bytes().len() < new.bytes().len()) {
+            self.current = slot;
+        }
+        self.slots[slot] = Some(new);
     }
 
     pub(crate) fn footprint(&self) -> usize {

@@ -234,8 +234,11 @@ impl Replica {
             }
         };
         self.writer = Some(writer.with_member_deadlines(self.request.takes_member_deadlines));
+        // A backup has a compressed value in both forms.
+        let stats = engine.keyspace.compression_stats();
+        let left_out = if self.request.backup.is_some() { 0 } else { stats.stored_bytes };
         (self.phase, self.footprint, self.drained) =
-            (Phase::Writing, engine.keyspace.memory() + engine.keyspace.saved_bytes(), 0);
+            (Phase::Writing, engine.keyspace.memory() + stats.plain_bytes - left_out, 0);
         if engine.keyspace.has_field_deadlines() {
             self.note_field_deadlines();
         }

@@ -29,9 +29,11 @@ use crate::engine::base::settings::DatabaseSetting;
 use crate::engine::base::slot::{Layout, key_slot};
 use crate::engine::export::rdb::backup::MANIFEST;
 use crate::engine::export::rdb::file::{Feed, Item, PART_BYTES};
-use crate::engine::keyspace::digest_of;
+use crate::engine::export::stored::Carrier;
+use crate::engine::keyspace::{ADOPTED_MAX, digest_of};
 use crate::engine::state::history::Lineage;
 use crate::engine::state::import::{Import, Reached};
+use crate::level::{Feature, Level};
 use crate::node::sharding::Local;
 use crate::node::sharding::restore::{Contents, Share};
 use crate::node::shared::Shared;
@@ -156,6 +158,11 @@ fn attempt(shared: &Arc<Shared>, plan: &Plan, local: Option<&Local>) -> Result<(
     if plan.files.is_empty() {
         return Ok(());
     }
+    // The only member raises the level at once, and the file may need what that adds.
+    let is_held = local.is_none_or(|it| it.settings.get("raft.upgrade") == "hold");
+    if shared.level() < Level::HIGHEST && !is_held {
+        return Err(SessionError::Over);
+    }
     change(&shared.jobs.importing, &[b"FOLLOW", b"file", b"0", b"", b""], Import::is_active)?;
     let (mut proposer, _) = Proposer::begin(shared, None)?;
     let mut contents = read_files(&mut proposer, plan, local)?;
@@ -191,6 +198,8 @@ fn read_files(
     let mut restorer =
         local.map(|local| Restorer::new(&shared.clients.users, &local.settings, has_schedule));
     let mut loader = Loader::replacing(proposer, &Scope::EVERYTHING);
+    let adopts = shared.level().has(Feature::StoredPayloads);
+    loader.carrier = Some(Carrier::new(if adopts { ADOPTED_MAX } else { 0 }));
     let (mut contents, mut libraries) = (Contents::default(), BTreeSet::new());
     let size = files.iter().map(|(path, _)| path.metadata().map_or(0, |it| it.len())).sum();
     let are_listed = *source == Source::Export && !must_be_disjoint;

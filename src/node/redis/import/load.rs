@@ -18,6 +18,7 @@ use crate::engine::base::rdb::OVERSIZED_BYTES;
 use crate::engine::base::slot::Layout;
 use crate::engine::command::CommandId;
 use crate::engine::export::rdb::file::{Feed, FileError, FileReader, Item, Part, SPREAD_DATABASES};
+use crate::engine::export::stored::{Carrier, Form};
 use crate::engine::keyspace::database_among;
 use crate::engine::state::import::{Phase, Reached};
 use crate::level::Feature;
@@ -153,6 +154,8 @@ pub(crate) struct Loader<'a> {
     pub(crate) databases: usize,
     /// That of the scope, until a file's settings replace it.
     pub(crate) layout: Layout,
+    /// Only a cold start takes stored payloads.
+    pub(crate) carrier: Option<Carrier>,
 }
 
 impl<'a> Loader<'a> {
@@ -162,6 +165,7 @@ impl<'a> Loader<'a> {
         let mut loader = Self {
             databases: proposer.databases(),
             layout: scope.layout,
+            carrier: None,
             proposer,
             commands: Commands::default(),
             restore: id_of("restore"),
@@ -183,6 +187,9 @@ impl<'a> Loader<'a> {
         mut inspect: impl FnMut(&Item, &mut Self) -> Result<(), SessionError>,
     ) -> Result<(), SessionError> {
         let mut reader = FileReader::new(feed);
+        if self.carrier.is_some() {
+            reader = reader.with_stored_payloads();
+        }
         reader.limit_templates(self.proposer.shared.ledger.pools().templates());
         loop {
             reader.limit_parts(self.part_bytes_max());
@@ -278,9 +285,21 @@ impl<'a> Loader<'a> {
                     database.and_then(|it: u64| database_among(it, self.databases)).unwrap_or(0);
             }
             Item::Aux { .. } | Item::End => {}
-            Item::Part(part) => self.put(&part)?,
+            Item::Part(part) => {
+                let converted = self.form(&part).and_then(|form| part.in_form(form));
+                self.put(converted.as_ref().unwrap_or(&part))?;
+            }
         }
         Ok(())
+    }
+
+    /// The form in which a compressed value is proposed, or `None` for any other part.
+    fn form(&mut self, part: &Part) -> Option<Form> {
+        let form = self.carrier.as_mut()?.form(part.database, part.dictionary.as_ref()?);
+        if form == Form::Plain {
+            self.proposer.shared.jobs.importing.needs_compression.store(true, Ordering::Relaxed);
+        }
+        Some(form)
     }
 
     fn put(&mut self, part: &Part) -> Result<(), SessionError> {

@@ -41,7 +41,6 @@ pub(crate) mod probe;
 mod propose;
 mod rewrite;
 pub(crate) mod sample;
-pub(crate) mod savings;
 mod session;
 mod state;
 mod stream;

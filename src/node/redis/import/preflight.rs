@@ -8,12 +8,10 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::propose::Proposer;
 use super::sample::{Problem, Sample, SampleSize, Sampled, Sizes};
-use super::savings::{Key, Savings};
 use super::session::SessionError;
 use super::topology::{Access, SourceNode};
 use crate::client::{Reply, encode};
 use crate::engine::base::pools::Pools;
-use crate::engine::base::settings::{Policy, SettingKey, Settings};
 use crate::engine::export::rdb;
 use crate::engine::keyspace::database_among;
 use crate::node::overview::{Info, part};
@@ -56,7 +54,6 @@ pub(super) fn check(
 ) -> Result<(), SessionError> {
     let (apply, mut bytes) = (&proposer.shared.apply, 0u64);
     let layout = proposer.shared.shards.own.get().map_or(Layout::CLUSTER, |it| it.layout());
-    let settings = proposer.shared.jobs.importing.lock().settings.clone();
     for (address, info) in primaries {
         let count = |(number, line)| (number, part(line, "keys").parse::<u64>().unwrap_or(0));
         let counts: Vec<_> = info.databases().map(count).filter(|it| it.1 > 0).collect();
@@ -70,9 +67,7 @@ pub(super) fn check(
             continue;
         }
         let node = access.connect(address).map_err(|it| SessionError::Lost(it.message));
-        match node
-            .and_then(|mut node| estimate(&mut node, info, &counts, (layout, slots), &settings))
-        {
+        match node.and_then(|mut node| estimate(&mut node, info, &counts, (layout, slots))) {
             Err(SessionError::Lost(why)) => log::warn!("import: cannot sample the source: {why}"),
             estimate => bytes = bytes.saturating_add(estimate?),
         }
@@ -95,17 +90,10 @@ fn estimate(
     info: &Info,
     counts: &[(u64, u64)],
     (layout, slots): (Layout, &SlotSet),
-    settings: &Settings,
 ) -> Result<u64, SessionError> {
     let (mut sample, mut own_keys, mut own_bytes) = (Sample::new(SAMPLE), 0, 0);
-    let (mut plain, mut saved) = (0.0, 0.0);
     for &(database, count) in counts {
-        let mut savings = Savings::default();
-        let keys = sample
-            .take(node, database, &mut |node, keys| decode(node, database, keys, &mut savings))?;
-        let weight = count as f64 / keys.len().max(1) as f64;
-        plain += weight * keys.values().sum::<u64>() as f64;
-        saved += weight * saved_bytes(&savings, database, info, settings);
+        let keys = sample.take(node, database, &mut |node, keys| decode(node, database, keys))?;
         for (_, bytes) in
             keys.iter().filter(|it| slots.contains(layout.imported_slot(database, it.0)))
         {
@@ -113,37 +101,13 @@ fn estimate(
         }
     }
     let keys: u64 = counts.iter().map(|it| it.1).sum();
-    let bytes = own_bytes + sample.rest(keys, info) / keys * own_keys;
-    Ok(bytes.saturating_sub((bytes as f64 * saved / plain.max(1.0)) as u64))
+    Ok(own_bytes + sample.rest(keys, info) / keys * own_keys)
 }
 
-/// What compression saves of a database's sample. A payload does not show its key's TTL.
-fn saved_bytes(savings: &Savings, database: u64, source: &Info, settings: &Settings) -> f64 {
-    let policy = settings.policy();
-    let applies = settings.number(SettingKey::CompressValues) != 0
-        && policy != Policy::Noeviction
-        && !u8::try_from(database).is_ok_and(|it| settings.database_rules.protects(it));
-    let Some((_, line)) = source.databases().find(|it| applies && it.0 == database) else {
-        return 0.0;
-    };
-    let [volatile, keys] = ["expires", "keys"].map(|it| part(line, it).parse().unwrap_or(0.0));
-    let share = if policy.is_volatile() { volatile / f64::max(keys, 1.0) } else { 1.0 };
-    share * savings.of(database, false) as f64
-}
-
-fn decode(
-    node: &mut SourceNode,
-    database: u64,
-    keys: &[Vec<u8>],
-    savings: &mut Savings,
-) -> Result<Sizes, SessionError> {
+fn decode(node: &mut SourceNode, database: u64, keys: &[Vec<u8>]) -> Result<Sizes, SessionError> {
     let requests = Vec::from_iter(keys.iter().map(|it| encode(&[b"DUMP", it])));
     let size = |(key, reply): (&Vec<u8>, Reply)| match reply {
-        Reply::Bulk(payload) => {
-            let bytes = rdb::footprint(key, &payload)? as u64;
-            savings.add(Key { database, name: key, payload: &payload, has_ttl: false, bytes });
-            Some((key.clone(), bytes))
-        }
+        Reply::Bulk(payload) => Some((key.clone(), rdb::footprint(key, &payload)? as u64)),
         _ => None,
     };
     Ok(keys.iter().zip(node.ask(database, &requests)?).filter_map(size).collect())

@@ -85,7 +85,8 @@ impl<'a> Restorer<'a> {
             MANIFEST => {
                 self.manifest = Manifest::decode(value)?;
                 let needs_compression = &loader.proposer.shared.jobs.importing.needs_compression;
-                needs_compression.fetch_or(self.manifest.saved_bytes > 0, Relaxed);
+                let Manifest { saved_bytes, has_stored_bytes, .. } = self.manifest;
+                needs_compression.fetch_or(saved_bytes > 0 && !has_stored_bytes, Relaxed);
             }
             _ if self.has_first => {}
             SETTING => {

@@ -106,6 +106,7 @@ fn compression(sources: &Sources<'_>) -> Fields {
         ("compression_enabled", u64::from(is_enabled)),
         ("compression_is_behind", u64::from(sources.engine.is_compression_behind)),
         ("compression_dictionary_bytes", stats.dictionary_bytes),
+        ("compression_spare_dictionaries", sources.engine.spare_dictionaries),
         ("compressed_values", stats.values),
         ("compressed_plain_bytes", stats.plain_bytes),
         ("compressed_stored_bytes", stats.stored_bytes),

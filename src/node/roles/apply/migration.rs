@@ -75,7 +75,8 @@ impl Migration {
         let clock = outbox.shared.shards.own.target_clock();
         self.end(&mut engine.keyspace, None);
         let job = engine.sharding.shard().and_then(|shard| shard.sending());
-        let sender = job.map(|job| Sender::new(engine, &job.slots, feed.room).with_clock(clock));
+        let (room, spare) = (feed.room, feed.spare_dictionaries);
+        let sender = job.map(|it| Sender::new(engine, &it.slots, room, spare).with_clock(clock));
         self.running = sender.map(|sender| {
             Box::new(Running { sender, feed, produced_bytes: 0, is_draining: false })
         });

@@ -108,7 +108,6 @@ impl Outbox {
         if let Some(settings) = engine.take_settings_change() {
             self.shared.apply.has_cluster_settings.store(settings.is_founded(), Release);
             self.settings.adopt(settings);
-            self.shared.jobs.importing.lock().settings.clone_from(settings);
             self.shared.shards.bus.set_revision(engine.sharding.revision);
         }
         if engine.take_history_change() {

@@ -14,7 +14,8 @@ use crate::base::limits::{
 use crate::client::Reply;
 use crate::engine::types::string::compression::LOAD_WAIT;
 use crate::node::host::tasks;
-use crate::node::sharding::link::ShardLink;
+use crate::node::overview::Info;
+use crate::node::sharding::link::{LinkError, ShardLink};
 use crate::node::shared::mail::BackgroundNews;
 use crate::node::shared::mail::payloads::migration::{Backlog, Feed, Item, Order};
 use crate::shard::{self, JobId, Progress, Request, View};
@@ -54,6 +55,7 @@ impl<'a> Units<'a> {
         target: &'a mut ShardLink,
         id: JobId,
     ) -> Result<Self> {
+        let spare_dictionaries = spare_dictionaries(target).await?;
         let (sender, items) = flume::unbounded();
         let (backlog, in_flight, progress) = Default::default();
         let mut units = Self {
@@ -75,6 +77,7 @@ impl<'a> Units<'a> {
         let feed = Feed {
             id,
             room: units.receive().await?,
+            spare_dictionaries,
             items: sender,
             backlog: Arc::clone(&units.backlog),
         };
@@ -209,6 +212,14 @@ impl<'a> Units<'a> {
             }
             _ => Err(at_target(self.target.fail_unexpected())),
         }
+    }
+}
+
+async fn spare_dictionaries(target: &mut ShardLink) -> Result<usize> {
+    match target.call(&[b"INFO", b"memory"]).await {
+        Ok(Reply::Bulk(it)) => Ok(Info::parse(&String::from_utf8_lossy(&it)).spare_dictionaries()),
+        Ok(_) | Err(LinkError::Refused(_)) => Ok(0),
+        Err(error) => Err(at_target(error)),
     }
 }
 

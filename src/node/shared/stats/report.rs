@@ -7,6 +7,7 @@ use crate::engine::state::history::History;
 use crate::engine::state::quarantine::Quarantine;
 use crate::engine::state::timing::Histograms;
 use crate::engine::{CommandStats, Engine};
+use crate::level::Feature;
 use crate::net::peer::{LinkCounters, PeerReport};
 use crate::node::host::process::{self, CpuSeconds};
 use crate::numbers::{Boot, ClusterId, Index, MemberId, Millis, Term};
@@ -169,6 +170,7 @@ pub(crate) struct EngineReport {
     pub(crate) flushes: Flushes,
     pub(crate) compression: CompressionStats,
     pub(crate) is_compression_behind: bool,
+    pub(crate) spare_dictionaries: usize,
     /// One INFO line for each Redis replica of this node.
     pub(crate) replicas: Vec<String>,
     pub(crate) total_commands: u64,
@@ -248,6 +250,7 @@ impl EngineReport {
             kept.0.clone_from(code);
             kept.1 = *count;
         }
+        let adopts = engine.level().has(Feature::StoredPayloads);
         Self {
             applied_index,
             replicas: Vec::new(),
@@ -281,6 +284,7 @@ impl EngineReport {
             flushes: engine.flushes.clone(),
             compression: keyspace.compression_stats(),
             is_compression_behind: keyspace.is_compression_behind(),
+            spare_dictionaries: if adopts { keyspace.spare_dictionaries() } else { 0 },
             total_commands: stats.total_commands,
             total_errors: stats.total_errors,
             ..self

@@ -6,7 +6,6 @@ use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::engine::base::settings::Settings;
 use crate::engine::state::import::Import;
 use crate::node::shared::mail::{Mailbox, ToNet};
 
@@ -46,8 +45,6 @@ pub(in crate::node) struct Known {
     pub(in crate::node) loading: Loading,
     /// How many databases the cluster has.
     pub(in crate::node) databases: usize,
-    /// The cluster's settings, which say what it would compress.
-    pub(in crate::node) settings: Settings,
 }
 
 /// The servers that may replace a standalone source, as of this node's last connection to it.

@@ -22,24 +22,30 @@ mod document;
 mod filter;
 mod long_string;
 mod names;
+pub(super) mod stored;
 mod stream;
 mod templates;
 mod value;
+
+use std::sync::Arc;
 
 use super::has_kind;
 use crate::engine::base::rdb::{
     self, Bytes, VERSION_EXPIRING, VERSION_MEMBER_TTLS, VERSION_RELEASED_ENTRIES,
     VERSION_TEMPLATES, VERSION_VALKEY, close, crc64, kind, module,
 };
+use crate::engine::export::stored::Form;
 use crate::engine::types::bloom::part::FilterPart;
 use crate::engine::types::data_type::{DataType, TypeInfo};
 use crate::engine::types::json::part::Splitter;
 use crate::engine::types::stream::Stream;
 use crate::engine::types::string::CHUNKED_LEN_MIN;
+use crate::engine::types::string::compression::Dictionary;
 use crate::numbers::Millis;
 use document::OpenDocument;
 use filter::OpenFilter;
 use long_string::LongString;
+use stored::StoredValues;
 use stream::OpenStream;
 use templates::{Cursor, TEMPLATES_BYTES_MAX, Templates};
 
@@ -150,6 +156,16 @@ pub struct Part {
     pub(crate) idle_seconds: Option<u64>,
     /// The LFU counter.
     pub(crate) use_counter: Option<u8>,
+    /// What the payload needs if it has the form [`Form::Stored`].
+    pub(crate) dictionary: Option<Arc<Dictionary>>,
+}
+
+impl Part {
+    /// This part with its stored payload in another form, unless that makes no difference.
+    pub(crate) fn in_form(&self, form: Form) -> Option<Self> {
+        let payload = form.convert(&self.payload, self.dictionary.as_ref()?)?;
+        Some(Self { key: self.key.clone(), payload, dictionary: None, ..*self })
+    }
 }
 
 pub(crate) mod opcode {
@@ -204,6 +220,7 @@ pub struct FileReader<F> {
     is_begun: bool,
     /// See [`ABSOLUTE`].
     is_absolute: bool,
+    stored: StoredValues,
 }
 
 impl<F: Feed> FileReader<F> {
@@ -212,6 +229,7 @@ impl<F: Feed> FileReader<F> {
             input: Input {
                 feed,
                 crc: 0,
+                value_crc: None,
                 taken: Vec::new(),
                 takes: false,
                 expansion: 0,
@@ -224,7 +242,14 @@ impl<F: Feed> FileReader<F> {
             last_set: None,
             is_begun: false,
             is_absolute: true,
+            stored: StoredValues::default(),
         }
+    }
+
+    /// Makes the compressed values of a backup come as [stored payloads](Part::dictionary).
+    pub(crate) fn with_stored_payloads(mut self) -> Self {
+        self.stored.are_wanted = true;
+        self
     }
 
     /// Lowers the memory limit for hash templates.
@@ -259,6 +284,9 @@ impl<F: Feed> FileReader<F> {
         if !self.is_begun {
             self.begin()?;
         }
+        if let Some(part) = self.stored.parts.pop_front() {
+            return Ok(Item::Part(part));
+        }
         if self.open.is_some() {
             return self.part(true).map(Item::Part);
         }
@@ -289,17 +317,23 @@ impl<F: Feed> FileReader<F> {
                     if name == MEMBER_TTLS {
                         return self.member_ttls(value).map(Item::Part);
                     }
-                    if name != ABSOLUTE {
+                    if name == ABSOLUTE {
+                        self.is_absolute = value == b"1";
+                    } else if name == stored::STORED || name == stored::DICTIONARY {
+                        self.stored.take_field(&name, value);
+                    } else {
                         self.is_absolute &= name != super::backup::MANIFEST;
                         return Ok(Item::Aux { name, value });
                     }
-                    self.is_absolute = value == b"1";
                 }
                 opcode::FUNCTION => return Ok(Item::Library(self.input.text()?)),
                 opcode::MODULE_AUX => self.skip_module()?,
                 opcode::END => return self.end(),
                 other @ opcode::FIRST.. => return Err(FileError::Opcode(other)),
-                kind => return self.value(kind).map(Item::Part),
+                kind => {
+                    self.next.key = self.input.text()?;
+                    return self.first_part(kind).map(Item::Part);
+                }
             }
         }
     }
@@ -338,7 +372,6 @@ impl<F: Feed> FileReader<F> {
     }
 
     fn value(&mut self, kind: u8) -> Result<Part, F> {
-        self.next.key = self.input.text()?;
         self.next.is_relative = self.next.deadline_ms.is_some() && !self.is_absolute;
         let shown = || String::from_utf8_lossy(&self.next.key).into_owned();
         let unsupported = || FileError::Kind { kind, key: shown() };
@@ -453,6 +486,8 @@ impl<F: Feed> FileReader<F> {
 struct Input<F> {
     feed: F,
     crc: u64,
+    /// That of the current value alone, if it is needed.
+    value_crc: Option<u64>,
     /// The bytes of the current value.
     taken: Vec<u8>,
     taken_bytes_max: usize,
@@ -489,6 +524,7 @@ impl<F: Feed> Input<F> {
     fn fill(&mut self, buffer: &mut [u8]) -> Result<(), F> {
         self.feed.fill(buffer).map_err(FileError::Feed)?;
         self.crc = crc64::update(self.crc, buffer);
+        self.value_crc = self.value_crc.map(|crc| crc64::update(crc, buffer));
         Ok(())
     }
 

@@ -14,8 +14,9 @@ use crate::engine::base::steps::Direction;
 use crate::engine::command::{keys_of, spec};
 use crate::engine::export::transfer::payload::{self, GRANT, RECORDS};
 use crate::engine::export::transfer::{Failure, Sender};
-use crate::engine::keyspace::{EntryRef, Keyspace, digest_of};
+use crate::engine::keyspace::{ADOPTED_MAX, EntryRef, Keyspace, digest_of};
 use crate::engine::testing::exec;
+use crate::engine::types::string::compression::tests::{compress_all, session, set};
 use crate::engine::types::value::ValueRef;
 
 const NEARLY_ALL: &str = "0-16382";
@@ -41,7 +42,12 @@ impl Transfer {
 
     pub(super) fn started(shards: Shards, slots: &str) -> Self {
         let room = shards.b.keyspace.room_for_incoming();
-        let sender = Sender::new(&shards.a, &slots.parse().unwrap(), room);
+        let sender = Sender::new(
+            &shards.a,
+            &slots.parse().unwrap(),
+            room,
+            shards.b.keyspace.spare_dictionaries(),
+        );
         Self { shards, sender, pieces: VecDeque::new(), units: 0, bytes_max: usize::MAX }
     }
 
@@ -66,7 +72,8 @@ impl Transfer {
     pub(crate) fn restart(&mut self, source: Engine, target: &Shard) {
         self.shards = Shards { a: source, b: engine() };
         self.shards.b.restore_shard(target.clone(), Default::default());
-        self.sender = Sender::new(&self.shards.a, &NEARLY_ALL.parse().unwrap(), usize::MAX);
+        self.sender =
+            Sender::new(&self.shards.a, &NEARLY_ALL.parse().unwrap(), usize::MAX, ADOPTED_MAX);
         self.units = 0;
     }
 
@@ -183,6 +190,30 @@ fn assert_same_contents(Shards { a, b }: &mut Shards, context: &str) {
     let different: Vec<_> =
         a.keys().chain(b.keys()).filter(|it| a.get(*it) != b.get(*it)).collect();
     assert!(different.is_empty() && !a.is_empty(), "{context}: {different:?}");
+}
+
+#[test]
+fn compressed_values_keep_their_size_unless_the_target_can_adopt_no_dictionary() {
+    for spare in [1, 0] {
+        let mut shards = Shards::new();
+        (0..600).for_each(|it| set(&mut shards.a, &format!("{{b}}{it}"), &session(it)));
+        assert_eq!(compress_all(&mut shards.a, 0), 600);
+        say(&mut shards.a, "RPUSH {b}list element");
+        say(&mut shards.a, "EXPIRE {b}1 100");
+        let (held, mut transfer) = (shards.a.keyspace.memory(), Transfer::new(shards));
+        let slots = SLOT_OF_B.parse().unwrap();
+        let with_room = |a: &Engine, room| Sender::new(a, &slots, room, spare);
+        if spare == 0 {
+            let mut cramped = with_room(&transfer.shards.a, held);
+            assert!(cramped.advance(&mut transfer.shards.a.keyspace, usize::MAX).is_err());
+        }
+        transfer.sender = with_room(&transfer.shards.a, if spare == 0 { usize::MAX } else { held });
+        transfer.seal();
+        let target = &transfer.shards.b.keyspace;
+        assert_eq!(target.compression_stats().values, 600 * spare);
+        assert_eq!(target.memory() == held, spare == 1);
+        assert_same_contents(&mut transfer.shards, "compressed");
+    }
 }
 
 /// Commands that the differential test rarely or never generates.

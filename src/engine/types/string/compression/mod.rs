@@ -1,7 +1,7 @@
 //! The compressed form of a string, and its dictionary.
 //!
 //! The *stored* bytes are a header, one zstd frame, and possibly padding. The header has the plain
-//! length, and says which of its table's two dictionaries the frame needs. Every frame is decoded
+//! length, and says which of its table's dictionaries the frame needs. Every frame is decoded
 //! once before it is stored, so reads cannot fail.
 
 #[cfg(test)]
@@ -15,6 +15,7 @@ use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::engine::base::heap::allocated;
+use crate::engine::types::value::Value;
 use crate::sys::codec::{self, Decoder, Encoder};
 use crate::sys::decoded;
 
@@ -33,7 +34,11 @@ const SAVED_SHARE_MIN: usize = 8;
 const FRAME_OVERHEAD_BYTES: usize = 32;
 
 const HEADER_BYTES: usize = 3;
-const SLOT_SHIFT: u32 = 23;
+
+/// The dictionaries that a table can have. The slot is in the top bits of the header, reversed,
+/// since level 8 has only the highest.
+pub(in crate::engine) const SLOTS: usize = 16;
+const SLOT_SHIFT: u32 = 20;
 
 const DICTIONARY_BYTES_MAX: usize = 64 << 10;
 
@@ -56,6 +61,14 @@ pub(crate) struct Dictionary {
     decoder: Decoder,
     id: u64,
 }
+
+impl PartialEq for Dictionary {
+    fn eq(&self, other: &Self) -> bool {
+        self.id == other.id
+    }
+}
+
+impl Eq for Dictionary {}
 
 impl Dictionary {
     /// Returns `None` if it is damaged or too long. It may be empty.
@@ -106,8 +119,8 @@ impl Compressed {
             && decoded == plain;
         is_valid.then(|| {
             let mut stored = vec![0; stored_len(frame.len(), len)];
-            let header = (len as u32 | (slot as u32) << SLOT_SHIFT).to_le_bytes();
-            stored[..HEADER_BYTES].copy_from_slice(&header[..HEADER_BYTES]);
+            stored[..HEADER_BYTES].copy_from_slice(&len.to_le_bytes()[..HEADER_BYTES]);
+            set_slot(&mut stored, slot);
             stored[HEADER_BYTES..][..frame.len()].copy_from_slice(frame);
             Self { stored: stored.into(), dictionary: Arc::clone(dictionary) }
         })
@@ -116,9 +129,9 @@ impl Compressed {
     /// Validates the stored bytes of another node.
     pub(crate) fn of_stored(
         stored: &[u8],
-        dictionaries: &[Option<Arc<Dictionary>>; 2],
+        dictionaries: &[Option<Arc<Dictionary>>],
     ) -> Option<Self> {
-        let dictionary = dictionaries[slot_of(stored.get(..HEADER_BYTES)?)].as_ref()?;
+        let dictionary = dictionaries.get(slot_of(stored.get(..HEADER_BYTES)?))?.as_ref()?;
         let view = CompressedRef { stored, dictionary };
         let (len, frame_len) = (view.len(), codec::frame_len(&stored[HEADER_BYTES..])?);
         let is_valid = (1..=*LENGTHS.end()).contains(&len)
@@ -136,7 +149,27 @@ impl Compressed {
 /// Precondition: `stored` has a header.
 #[inline]
 pub(in crate::engine) fn slot_of(stored: &[u8]) -> usize {
-    usize::from(stored[HEADER_BYTES - 1] >> (SLOT_SHIFT % 8))
+    usize::from(stored[HEADER_BYTES - 1].reverse_bits()) % SLOTS
+}
+
+/// Does nothing if `stored` has no header.
+fn set_slot(stored: &mut [u8], slot: usize) {
+    if let Some(byte) = stored.get_mut(HEADER_BYTES - 1) {
+        *byte = (*byte % (1 << (SLOT_SHIFT % 8))) | (slot as u8).reverse_bits();
+    }
+}
+
+impl Value {
+    /// Validates the stored bytes of another table, whose dictionary has this slot here.
+    pub(in crate::engine) fn of_foreign(
+        stored: &[u8],
+        (slot, dictionary): (usize, &Arc<Dictionary>),
+    ) -> Option<Self> {
+        let (mut stored, mut slots) = (stored.to_vec(), [const { None }; SLOTS]);
+        set_slot(&mut stored, slot);
+        slots[slot] = Some(Arc::clone(dictionary));
+        Some(Self::String(Compressed::of_stored(&stored, &slots)?.into()))
+    }
 }
 
 /// Invariant: `stored` is valid, and belongs to `dictionary`.

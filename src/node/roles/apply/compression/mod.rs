@@ -11,10 +11,10 @@
 //! frames alike, and means that no read can fail.
 //!
 //! A compressed string keeps the length, logical size, work costs and version of the plain value;
-//! only its footprint shrinks. Snapshots and digests have the stored bytes, and everything else
-//! that leaves a node is plain. A table owns two dictionaries at most, so SWAPDB, flushes and their
-//! rollback need no special case. The older dictionary's values are rewritten only when its place
-//! is needed, by which time most have been evicted.
+//! only its footprint shrinks. Snapshots, digests, backups and slot migrations have the stored
+//! bytes; clients and Redis replicas get plain values. A table owns its dictionaries, so SWAPDB,
+//! flushes and their rollback need no special case. The values of older dictionaries are rewritten
+//! only before a new one is trained, by which time most have been evicted.
 //!
 //! A bulk load waits at most a second per batch, because other writers could keep the leader behind
 //! forever.
@@ -176,6 +176,7 @@ impl Compression {
                 now_ms,
                 data_bytes_max: shared.ledger.pools().data_max() as usize,
                 is_forced,
+                is_adopting: shared.jobs.importing.is_loading() || keyspace.is_receiving_slots(),
                 has_memory_to_train: shared.ledger.can_spare(TRAINING_BYTES),
             };
             if let Some(batch) = self.next_command(engine, &shared.raft, is_enabled, node) {
@@ -217,7 +218,10 @@ impl Compression {
         match self.sweeper.step(keyspace, node) {
             Step::Scanned => self.is_scanning = true,
             Step::Run(job) => self.start(job),
-            Step::Idle if node.now_ms >= self.pruned_ms + PRUNE_INTERVAL_MS && !node.is_forced => {
+            // A load sends each of its dictionaries only once.
+            Step::Idle
+                if node.now_ms >= self.pruned_ms + PRUNE_INTERVAL_MS && !node.is_adopting =>
+            {
                 self.pruned_ms = node.now_ms;
                 return keyspace.has_unused_dictionary().then(|| command(&[b"PRUNE"]));
             }

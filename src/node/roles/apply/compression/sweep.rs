@@ -46,8 +46,10 @@ pub(super) struct Circumstances {
     pub(crate) now_ms: Millis,
     /// The most data that this node can hold.
     pub(crate) data_bytes_max: usize,
-    /// A backup of compressed data is being loaded.
+    /// A cold start is loading plain values that were compressed when they were saved.
     pub(crate) is_forced: bool,
+    /// A cold start or a slot migration may be sending stored payloads.
+    pub(crate) is_adopting: bool,
     pub(crate) has_memory_to_train: bool,
 }
 

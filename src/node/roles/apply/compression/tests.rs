@@ -23,8 +23,13 @@ impl Leader {
         let line = format!("RAFT.SETTING SET compress-values yes {settings}");
         assert_eq!(flat(&mut engine, &line), "+OK");
         let (data_bytes_max, has_memory_to_train) = (usize::MAX, true);
-        let node =
-            Circumstances { now_ms: 0, data_bytes_max, is_forced: false, has_memory_to_train };
+        let node = Circumstances {
+            now_ms: 0,
+            data_bytes_max,
+            is_forced: false,
+            is_adopting: false,
+            has_memory_to_train,
+        };
         Self {
             engine,
             sweeper: Sweeper::default(),

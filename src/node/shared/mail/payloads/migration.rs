@@ -16,6 +16,8 @@ pub(crate) struct Feed {
     pub(crate) id: JobId,
     /// The bytes of data that the target has room for.
     pub(crate) room: usize,
+    /// How many compression dictionaries each of its databases can adopt.
+    pub(crate) spare_dictionaries: usize,
     pub(crate) items: flume::Sender<Item>,
     pub(crate) backlog: Arc<Backlog>,
 }

@@ -47,7 +47,15 @@ pub(crate) fn read(bytes: &[u8]) -> Read {
 
 /// The parts of a valid file.
 pub(crate) fn parts_of(bytes: &[u8]) -> impl Iterator<Item = Part> {
-    let mut reader = FileReader::new(Bytes(bytes));
+    parts_from(FileReader::new(Bytes(bytes)))
+}
+
+/// Like [`parts_of`], with the stored payloads of a backup.
+pub(crate) fn stored_parts_of(bytes: &[u8]) -> impl Iterator<Item = Part> {
+    parts_from(FileReader::new(Bytes(bytes)).with_stored_payloads())
+}
+
+fn parts_from(mut reader: FileReader<Bytes<'_>>) -> impl Iterator<Item = Part> {
     let items = std::iter::repeat_with(move || reader.next_item().unwrap());
     let items = items.take_while(|item| *item != Item::End);
     items.filter_map(|item| if let Item::Part(part) = item { Some(part) } else { None })
