@@ -95,9 +95,20 @@ impl Encoder {
 
 /// A dictionary of up to `bytes_max` bytes, unless there are too few samples.
 pub(crate) fn train(samples: &[&[u8]], bytes_max: usize) -> Option<Vec<u8>> {
+    return_large_blocks();
     let lens = Vec::from_iter(samples.iter().map(|sample| sample.len()));
     let mut dictionary = vec![0; bytes_max];
     let len = zstd_safe::train_from_buffer(&mut dictionary[..], &samples.concat(), &lens).ok()?;
     dictionary.truncate(len);
     Some(dictionary)
+}
+
+/// Once glibc has freed a large block, it serves that size from the thread's heap, which it rarely
+/// shrinks. Fixed thresholds turn that off, so the tables of training go back to the system.
+fn return_large_blocks() {
+    #[cfg(target_env = "gnu")]
+    for threshold in [libc::M_MMAP_THRESHOLD, libc::M_TRIM_THRESHOLD] {
+        // SAFETY: it takes no pointers, and locks the allocator.
+        unsafe { libc::mallopt(threshold, 1 << 20) };
+    }
 }

@@ -19,8 +19,6 @@ use crate::client::{self, Reply};
 use crate::engine::base::slot::key_slot;
 use crate::engine::export::rdb::file::{PART_BYTES, Part};
 use crate::engine::export::stored::NO_DICTIONARY;
-use crate::engine::types::string::compression::LOAD_WAIT;
-use crate::node::overview::Info;
 use crate::numbers::Millis;
 use crate::shard::SLOT_COUNT;
 
@@ -32,11 +30,6 @@ const ATTEMPTS: usize = 5;
 /// How long OOM errors are retried. Deleted keys are freed in the background, and followers keep
 /// a huge part for a while.
 const OOM_TIMEOUT: Duration = Duration::from_millis(2 * ATTACHMENT_KEPT_MS);
-
-/// A batch takes at most this share of a compressing cache, as a divisor, since it arrives plain.
-const CACHE_SHARE: u64 = 64;
-
-const COMPRESSION_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// RAFT.EXTEND applies its deadline only to a key that it has to create. This one, in the year
 /// 3084, therefore shows that the earlier parts were evicted or flushed.
@@ -61,12 +54,9 @@ pub(crate) struct Writer<'t, 'a> {
     database: u64,
     batch: Vec<Request>,
     batch_bytes: usize,
-    batch_bytes_max: usize,
     temporary: Option<Temporary>,
     /// The databases that have no temporary keys of earlier runs.
     swept: BTreeSet<u64>,
-    /// The shards that compress values.
-    compressing: Vec<String>,
     carriers: Carriers,
     expected: u64,
     pub(crate) written: u64,
@@ -89,14 +79,8 @@ impl<'t, 'a> Writer<'t, 'a> {
         if existing == Existing::Flush {
             target.call_all(&[b"FLUSHALL"])?;
         }
-        let (infos, carriers) = (target.infos()?, Carriers::of(target)?);
-        let shards = target.shards().iter().zip(&infos);
-        let compressing = shards.filter(|(_, info)| info.number("compression_enabled") == Some(1));
-        let bounds = compressing.clone().filter_map(|(_, info)| info.number("mem_bound"));
-        let shares = bounds.filter(|it| *it > 0).map(|it| (it / CACHE_SHARE) as usize);
         Ok(Self {
-            batch_bytes_max: shares.fold(PART_BYTES, usize::min),
-            compressing: compressing.map(|((name, _), _)| name.clone()).collect(),
+            carriers: Carriers::of(target)?,
             target,
             replaces: existing != Existing::Keep,
             deletes_first: false,
@@ -105,7 +89,6 @@ impl<'t, 'a> Writer<'t, 'a> {
             batch_bytes: 0,
             temporary: None,
             swept: BTreeSet::new(),
-            carriers,
             expected,
             written: 0,
             kept: KeySet::default(),
@@ -157,7 +140,7 @@ impl<'t, 'a> Writer<'t, 'a> {
         if part.goes_on {
             return self.build(part, is_last);
         }
-        let is_full = self.batch.len() >= BATCH_KEYS || self.batch_bytes >= self.batch_bytes_max;
+        let is_full = self.batch.len() >= BATCH_KEYS || self.batch_bytes >= PART_BYTES;
         if is_full || part.database != self.database {
             self.flush()?;
             self.database = part.database;
@@ -175,7 +158,6 @@ impl<'t, 'a> Writer<'t, 'a> {
     }
 
     fn flush(&mut self) -> Result {
-        self.wait_for_compression()?;
         // RESTORE of an expired key would delete a newer key of that name.
         let deadlines = self.batch.iter().map(|it| (it.key(), it.deadline_ms));
         let mut expired = self.target.have_passed(self.database, deadlines)?.into_iter();
@@ -212,22 +194,6 @@ impl<'t, 'a> Writer<'t, 'a> {
         }
         self.batch_bytes = 0;
         self.show_progress();
-        Ok(())
-    }
-
-    /// Values arrive plain, so a cache would otherwise evict keys for which it has room.
-    fn wait_for_compression(&mut self) -> Result {
-        let (since, target) = (Instant::now(), &mut *self.target);
-        for name in self.compressing.iter().filter(|_| !self.batch.is_empty()) {
-            let Some(shard) = target.shards().iter().position(|it| it.0 == *name) else { continue };
-            // The write that follows deals with a node that does not answer.
-            while let Ok(text) = target.at(shard, |node| node.text(&[b"INFO", b"memory"]))
-                && Info::parse(&text).number("compression_is_behind") == Some(1)
-                && since.elapsed() < LOAD_WAIT
-            {
-                target.console.pause_for(COMPRESSION_POLL_INTERVAL)?;
-            }
-        }
         Ok(())
     }
 

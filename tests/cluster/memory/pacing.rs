@@ -1,4 +1,5 @@
-//! Joins, backups and slot migrations finish at their first attempt, however fast clients write.
+//! Joins, backups, replicas' snapshots and slot migrations finish at their first attempt, however
+//! fast clients write.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -198,6 +199,28 @@ fn a_slow_backup_of_a_follower_paces_the_clients_of_the_leader() {
         assert!(bytes > KEYS * 5 / 4 * VALUE_BYTES, "{bytes}: {}", follower.log());
     });
     assert!(peak_anonymous_memory(follower.pid()) < LIMIT, "{}", follower.log());
+}
+
+#[test]
+fn the_first_sync_of_a_replica_that_is_slower_than_the_writers_finishes() {
+    let _permit = permit::heavy();
+    let cluster = Cluster::start_many(1, Layout::Folded, OPTIONS);
+    fill(&cluster[0], KEYS / 4);
+    let mut client = cluster.client(0);
+    let limit = ["CONFIG", "SET", "client-output-buffer-limit", "replica 16mb 0 0"];
+    assert_eq!(client.call_argv(&limit.map(str::as_bytes)), Value::ok());
+    assert_eq!(client.call("REPLCONF capa eof"), Value::ok());
+    client.send_command("SYNC");
+    let read = |keys| {
+        let mut buffer = vec![0; VALUE_BYTES];
+        for _ in 0..keys {
+            assert!(client.socket().read_exact(&mut buffer).is_ok(), "{}", cluster[0].log());
+            transmit(&buffer);
+        }
+    };
+    // Pacing ends when the rest of the snapshot is in the socket's buffers.
+    while_writing(&cluster[0], &[(1, VALUE_BYTES); 2], || read(KEYS / 8));
+    read(KEYS / 8);
 }
 
 #[test]

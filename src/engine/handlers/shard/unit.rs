@@ -9,13 +9,11 @@ use crate::engine::base::number::unsigned;
 use crate::shard::{self, JobId, JobStatus, Progress, Refusal};
 
 /// RAFT.SHARD UNIT id number payload: replies with the bytes of data that the shard has room for.
-/// After the first unit, it replies with -1 while the source should wait for compression.
 pub(super) fn unit(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let number = unsigned(arguments[1]).ok_or(CommandError::NotInteger)?;
     context.receive_unit((shard::decode(arguments[0])?, number), arguments[2])?;
     let room = context.keyspace.room_for_incoming().try_into().unwrap_or(i64::MAX);
-    let must_wait = number > 0 && context.keyspace.is_compression_behind();
-    context.reply.integer(if must_wait { -1 } else { room });
+    context.reply.integer(room);
     Ok(())
 }
 

@@ -20,7 +20,7 @@ const SLOTS_PER_RECORD: usize = 32;
 pub(in crate::engine) struct Compression {
     /// `compress-values`.
     pub(crate) is_enabled: bool,
-    /// Replicated: the leader asks bulk loads to wait until it has compressed what they have sent.
+    /// Replicated: the leader has yet to compress much of what has been written.
     is_behind: bool,
     /// A node-local shortcut: without it, no table has a dictionary and nothing is behind.
     has_begun: bool,

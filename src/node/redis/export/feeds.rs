@@ -81,9 +81,11 @@ impl Feeds {
         self.replicas.iter().any(|replica| matches!(replica.phase, Phase::Queued | Phase::Writing))
     }
 
-    /// The progress of the backup that is being written, if any.
-    pub(crate) fn backup(&self, keyspace: &Keyspace) -> Option<Transfer> {
-        self.replicas.iter().find_map(|replica| replica.backup(keyspace))
+    /// The progress of the snapshot that is being sent, for a backup or a replica.
+    pub(crate) fn transfer(&self, keyspace: &Keyspace) -> Option<Transfer> {
+        let bytes_max =
+            self.bytes_max().min(self.spare_bytes.saturating_add(self.buffered_bytes()));
+        self.replicas.iter().find_map(|replica| replica.transfer(keyspace, bytes_max))
     }
 
     fn position(&self, phase: Phase) -> Option<usize> {

@@ -244,15 +244,20 @@ impl Replica {
         }
     }
 
-    /// The progress of its snapshot, if that is being written and is all that it wants.
-    pub(crate) fn backup(&self, keyspace: &Keyspace) -> Option<Transfer> {
-        let link =
-            self.link.as_ref().filter(|_| !self.wants_stream() && !self.awaits_snapshot())?;
+    /// The progress of its snapshot, if that is being sent. The changes that wait for it get half
+    /// of `bytes_max`, since more follow while the replica loads the snapshot.
+    pub(crate) fn transfer(&self, keyspace: &Keyspace, bytes_max: usize) -> Option<Transfer> {
+        let link = self.link.as_ref().filter(|_| !self.awaits_snapshot())?;
+        let backlog = self.waiting_bytes() as usize;
         (self.phase == Phase::Writing).then(|| Transfer {
             delivered: self.drained,
             left: self.footprint.saturating_sub(self.drained).max(link.window_bytes),
             copies: keyspace.paced_copy_bytes(),
-            room: usize::MAX,
+            backlog,
+            room: match self.wants_stream() {
+                true => (bytes_max / 2).saturating_sub(backlog),
+                false => usize::MAX,
+            },
             next_item: link.inflight,
             ..Transfer::default()
         })

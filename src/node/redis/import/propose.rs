@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::session::SessionError;
 use super::{POLL_INTERVAL, Shared};
@@ -16,7 +16,6 @@ use crate::engine::command::batch::Batch;
 use crate::engine::command::{CommandId, lookup};
 use crate::engine::export::rdb::file::PART_BYTES;
 use crate::engine::state::import::{Import, Position, Reached, Unit};
-use crate::engine::types::string::compression::LOAD_WAIT;
 use crate::level::Level;
 use crate::node::memory::{Bound, gauge};
 use crate::node::shared::mail::payloads::transfer::Units;
@@ -25,6 +24,9 @@ use crate::node::shared::random_id;
 
 pub(crate) const TOO_LARGE: &str =
     "the data does not fit into memory; raise the memory limit or add shards";
+
+/// A unit waits at most this long for compression, whose first sweep may have to visit all keys.
+const COMPRESSION_WAIT: Duration = Duration::from_secs(1);
 
 /// The commands of the next unit.
 #[derive(Default)]
@@ -263,9 +265,10 @@ impl Proposer {
         Ok(())
     }
 
-    /// Values arrive plain, and an import evicts nothing to make room for them.
+    /// Values arrive plain, and an import evicts nothing to make room for them. Its units bypass
+    /// the gate that holds clients.
     fn wait_for_compression(&mut self, periodic: &mut impl Periodic) -> Result<(), SessionError> {
-        let deadline = Instant::now() + LOAD_WAIT;
+        let deadline = Instant::now() + COMPRESSION_WAIT;
         self.wait_until(periodic, |it| {
             !it.shared.apply.is_compression_behind.load(Ordering::Relaxed)
                 || Instant::now() >= deadline

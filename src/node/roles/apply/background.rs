@@ -136,14 +136,15 @@ impl Background {
     #[cold]
     fn publish_progress(&mut self, keyspace: &mut Keyspace, shared: &Shared) {
         let (Shared { apply, ledger, .. }, sharding) = (shared, &shared.shards.own);
-        let backup = self.replicas.backup(keyspace);
-        if self.snapshot.is_some() || backup.is_some() {
+        let export = self.replicas.transfer(keyspace);
+        if self.snapshot.is_some() || export.is_some() {
             keyspace.renew_walk_limit(ledger.headroom(), spare_bytes_min(ledger));
         }
-        // A backup needs no pacing if there is ample room to copy all that it has left.
-        let backup = backup.filter(|it| 2 * it.left > ledger.room(Replication));
+        // No pacing is needed while there is ample room for its changes and all possible copies.
+        let export =
+            export.filter(|it| 2 * it.left > ledger.room(Replication) || it.backlog > it.room / 4);
         let in_flight = sharding.unconfirmed_bytes.load(Relaxed);
-        *apply.exports() = [backup, self.migration.transfer(keyspace, in_flight)];
+        *apply.exports() = [export, self.migration.transfer(keyspace, in_flight)];
         apply.copied_bytes.store(keyspace.paced_copy_bytes(), Relaxed);
         self.is_active = self.has_work() || self.migration.is_active();
     }
@@ -153,7 +154,7 @@ impl Background {
         let ledger = &outbox.shared.ledger;
         let is_paced = self.snapshot.is_some()
             || self.migration.is_active()
-            || self.replicas.backup(keyspace).is_some();
+            || self.replicas.transfer(keyspace).is_some();
         let is_full = || {
             if is_paced { ledger.must_shed(Replication) } else { ledger.excess(Replication) > 0 }
         };

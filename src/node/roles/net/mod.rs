@@ -265,6 +265,7 @@ impl NetRole {
         self.refresh_monitor_and_pause();
         self.gate.script_reads.refresh(&self.env);
         self.gate.throttle.refresh(&self.pass, &self.env);
+        self.gate.compression.refresh(&self.env);
         self.gate.publishers.refresh(&self.env);
     }
 

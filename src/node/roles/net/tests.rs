@@ -273,6 +273,50 @@ fn writes_are_rationed_while_a_voter_is_short_of_memory() {
 }
 
 #[test]
+fn only_bulk_loads_and_the_writers_of_a_filling_store_wait_for_compression() {
+    let load = format!("RESTORE k 0 {}\r\n", "v".repeat(3000)).repeat(2);
+    let writes = format!("SET k {}\r\n", "v".repeat(3000)).repeat(2);
+    for (commands, is_behind, is_store, waits) in [
+        (&load, true, false, true),
+        (&load, false, false, false),
+        (&writes, true, true, true),
+        (&writes, true, false, false),
+        (&writes, false, true, false),
+        (&format!("{}GET k\r\n", &writes[..writes.len() / 2]), true, true, false),
+    ] {
+        let mut fixture = Fixture::new();
+        let shared = Arc::clone(&fixture.role.env.shared);
+        shared.apply.plain_room.store(0, Relaxed);
+        shared.apply.is_compression_behind.store(is_behind, Relaxed);
+        shared.apply.is_store_filling.store(is_store, Relaxed);
+        fixture.role.set_now(Now::default());
+        fixture.receive(commands.as_bytes());
+        submitted(&mut fixture);
+        assert_eq!(*fixture.client().hold() == Hold::Queued(Cause::Compression), waits);
+        // However long the leader stays behind, they make progress.
+        fixture.role.set_now(Now { monotonic_ms: TICK_MS, ..Now::default() });
+        submitted(&mut fixture);
+        assert_ne!(*fixture.client().hold(), Hold::Queued(Cause::Compression));
+    }
+}
+
+#[test]
+fn only_the_writes_that_wait_for_compression_fill_its_window() {
+    for (is_store, last) in [(true, large_writes(1)), (false, b"RESTORE k 0 v\r\n".to_vec())] {
+        let mut fixture = Fixture::new();
+        fixture.role.env.shared.apply.plain_room.store(0, Relaxed);
+        fixture.role.env.shared.apply.is_store_filling.store(is_store, Relaxed);
+        fixture.role.set_now(Now::default());
+        fixture.receive(&[large_writes(2), last].concat());
+        let passes = submitted(&mut fixture);
+        assert_eq!(*fixture.client().hold() == Hold::Queued(Cause::Compression), is_store);
+        passes.iter().for_each(|pass| fixture.role.pass.on_answered(pass));
+        submitted(&mut fixture);
+        assert_ne!(*fixture.client().hold(), Hold::Queued(Cause::Compression));
+    }
+}
+
+#[test]
 fn refusals_behind_an_unanswered_command_are_bounded() {
     let mut settings = Settings::default();
     settings.set("uncommitted-bytes-max", "1mb").unwrap();

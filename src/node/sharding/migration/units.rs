@@ -12,7 +12,6 @@ use crate::base::limits::{
     MIGRATION_WINDOW_BYTES,
 };
 use crate::client::Reply;
-use crate::engine::types::string::compression::LOAD_WAIT;
 use crate::node::host::tasks;
 use crate::node::overview::Info;
 use crate::node::sharding::link::{LinkError, ShardLink};
@@ -25,8 +24,6 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(MIGRATION_SILENCE_MS 
 
 /// The window also limits small units, so that their replies always fit into the socket's buffer.
 const UNITS_IN_FLIGHT_MAX: usize = 64;
-
-const HELD_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 pub(super) struct Units<'a> {
     node: &'a Node,
@@ -44,8 +41,6 @@ pub(super) struct Units<'a> {
     copy_count: Option<u64>,
     copied_at: Option<Instant>,
     is_complete: bool,
-    /// Since when the target has been asking for time to compress, and has got no data.
-    held_since: Option<Instant>,
 }
 
 impl<'a> Units<'a> {
@@ -71,7 +66,6 @@ impl<'a> Units<'a> {
             copy_count: None,
             copied_at: None,
             is_complete: false,
-            held_since: None,
         };
         units.send(&[]).await?;
         let feed = Feed {
@@ -102,15 +96,8 @@ impl<'a> Units<'a> {
 
     /// Sends a unit, or reads a reply, or waits for data for up to `timeout`.
     pub(crate) async fn step(&mut self, timeout: Duration) -> Result {
-        let is_held = self.held_since.is_some_and(|since| since.elapsed() < LOAD_WAIT);
-        let has_nothing = is_held || self.items.is_empty();
-        match self.is_window_full() || has_nothing && !self.in_flight.is_empty() {
+        match self.is_window_full() || self.items.is_empty() && !self.in_flight.is_empty() {
             true => self.receive().await.map(drop),
-            // Only the reply to a unit can end the wait.
-            false if is_held => {
-                tasks::sleep(timeout.min(HELD_POLL_INTERVAL)).await;
-                self.send(&[]).await
-            }
             false => self.send_next(timeout).await,
         }?;
         self.node.shared.shards.own.unconfirmed_bytes.store(self.in_flight.iter().sum(), Relaxed);
@@ -167,7 +154,6 @@ impl<'a> Units<'a> {
         let received = tasks::timeout(timeout, self.items.recv_async()).await;
         let mut next = received.transpose().map_err(|_| ENDED)?;
         let mut payload = Vec::new();
-        self.held_since = self.held_since.map(|_| Instant::now());
         while let Some(item) = next {
             match item {
                 Item::Piece(piece, progress) => {
@@ -206,10 +192,7 @@ impl<'a> Units<'a> {
     async fn receive(&mut self) -> Result<usize> {
         self.in_flight.pop_front();
         match self.target.receive().await.map_err(at_target)? {
-            Reply::Integer(room) => {
-                self.held_since = (room < 0).then(|| self.held_since.unwrap_or_else(Instant::now));
-                Ok(usize::try_from(room).unwrap_or(0))
-            }
+            Reply::Integer(room) => Ok(usize::try_from(room).unwrap_or(0)),
             _ => Err(at_target(self.target.fail_unexpected())),
         }
     }

@@ -157,8 +157,13 @@ pub(crate) struct ApplyStatus {
     pub(crate) write_room: AtomicUsize,
     /// The bound of a cache while no voter is under memory pressure; 0 if there is none.
     pub(crate) planned_bound: AtomicUsize,
-    /// Bulk loads should wait until the leader has compressed what they have sent.
+    /// The leader has yet to compress much of what has been written.
     pub(crate) is_compression_behind: AtomicBool,
+    /// The plain values that fit before keys are lost or writes refused; `usize::MAX` unless values
+    /// are compressed.
+    pub(crate) plain_room: AtomicUsize,
+    /// That room is for all writes, and not only for bulk loads.
+    pub(crate) is_store_filling: AtomicBool,
     /// The size of the databases that a cache never evicts from.
     pub(crate) protected_bytes: AtomicUsize,
     pub(crate) is_any_voter_short: AtomicBool,
@@ -218,6 +223,8 @@ impl Default for ApplyStatus {
             planned_bound: AtomicUsize::new(0),
             protected_bytes: AtomicUsize::new(0),
             is_compression_behind: AtomicBool::new(false),
+            plain_room: AtomicUsize::new(usize::MAX),
+            is_store_filling: AtomicBool::new(false),
             is_any_voter_short: AtomicBool::new(false),
             is_any_voter_leaking: AtomicBool::new(false),
             only_deletes: AtomicBool::new(false),

@@ -21,7 +21,7 @@ pub(crate) struct Transfer {
     pub(crate) next_item: usize,
 }
 
-/// The transfers that the apply role sends: a backup, and a slot migration.
+/// The transfers that the apply role sends: a backup or a replica's snapshot, and a slot migration.
 pub(crate) type Exports = [Option<Transfer>; 2];
 
 /// The leader's view of a member that is loading a snapshot, or the log after it.

@@ -10,7 +10,6 @@ pub(crate) mod tests;
 use std::hash::{Hash, Hasher};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::time::Duration;
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -50,10 +49,6 @@ pub(crate) const SAMPLE_BYTES: usize = 1 << 20;
 
 /// The working memory of training, most of which is zstd's tables of frequencies.
 pub(crate) const TRAINING_BYTES: usize = 12 << 20;
-
-/// A bulk load waits this long for compression before it sends one more batch, since other writers
-/// may keep the leader behind forever.
-pub(crate) const LOAD_WAIT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct Dictionary {

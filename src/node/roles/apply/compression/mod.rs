@@ -2,8 +2,8 @@
 //!
 //! Only the leader does. Its `sweep` copies a bounded batch of values, a worker thread runs the
 //! `job`, and a net role proposes the result. One job and one proposal are in flight at a time. If
-//! writes outpace that, the cache evicts as usual. Only bulk loads wait, since they must not lose
-//! keys: the leader logs when it is behind, so that they can learn it from any node.
+//! writes outpace that, the cache evicts as usual. Bulk loads and the writers of a store wait
+//! instead: the leader logs when it is behind, so that the gate of every net role can hold them.
 //!
 //! The sweep finds strings by their versions, so writes pay nothing. zstd's output differs between
 //! versions, so the entry carries the frames, and only decoding has to be deterministic. Each node
@@ -15,9 +15,6 @@
 //! bytes; clients and Redis replicas get plain values. A table owns its dictionaries, so SWAPDB,
 //! flushes and their rollback need no special case. The values of older dictionaries are rewritten
 //! only before a new one is trained, by which time most have been evicted.
-//!
-//! A bulk load waits at most a second per batch, because other writers could keep the leader behind
-//! forever.
 
 mod job;
 mod sweep;
@@ -147,7 +144,7 @@ impl Compression {
         now_ms: Millis,
     ) -> bool {
         let (keyspace, shared) = (&engine.keyspace, &*outbox.shared);
-        publish(keyspace.is_compression_behind(), shared);
+        publish(keyspace, shared);
         // A short script can write a long value.
         let before = mem::replace(&mut self.data_bytes, keyspace.memory().max(1));
         let growth = keyspace.memory().saturating_sub(before);
@@ -196,9 +193,11 @@ impl Compression {
         node: Circumstances,
     ) -> Option<Batch> {
         let keyspace = &engine.keyspace;
-        // A transfer that paces writers would have to retain each value that is compressed.
-        let is_paused =
-            status.paced_bytes.load(Relaxed) != usize::MAX && !keyspace.is_being_loaded();
+        // A transfer that paces writers would have to retain each value that is compressed. A cache
+        // can evict meanwhile.
+        let is_paused = status.paced_bytes.load(Relaxed) != usize::MAX
+            && !keyspace.is_being_loaded()
+            && keyspace.store_room().is_none();
         if is_enabled {
             self.sweeper.begin_if_due(engine, node);
         }
@@ -253,9 +252,14 @@ fn limit_decoded(keyspace: &Keyspace, ledger: &Ledger) {
     decoded::limit((wanted / DECODED_SHARE).min(affordable));
 }
 
-/// Tells the import thread whether it must wait.
-fn publish(is_behind: bool, shared: &Shared) {
-    let published = &shared.apply.is_compression_behind;
+/// Tells the net roles and the import thread whether they must wait.
+fn publish(keyspace: &Keyspace, shared: &Shared) {
+    let (apply, is_behind) = (&shared.apply, keyspace.is_compression_behind());
+    let rooms =
+        keyspace.compresses_values().then(|| (keyspace.store_room(), keyspace.free_bytes()));
+    apply.plain_room.store(rooms.map_or(usize::MAX, |it| it.0.unwrap_or(it.1)), Relaxed);
+    apply.is_store_filling.store(rooms.is_some_and(|it| it.0.is_some()), Relaxed);
+    let published = &apply.is_compression_behind;
     if published.load(Relaxed) != is_behind {
         published.store(is_behind, Relaxed);
         let _known = shared.jobs.importing.lock();

@@ -7,6 +7,7 @@
 use std::mem;
 
 use super::job::{Job, Task, Tried};
+use crate::base::limits::BATCH_WRITTEN_BYTES_MAX;
 use crate::engine::Engine;
 use crate::engine::keyspace::{Gathered, Keyspace, Selection, digest_of};
 use crate::engine::types::string::compression::SAMPLE_BYTES;
@@ -135,7 +136,9 @@ impl Circumstances {
         let limits = keyspace.database_rules().limits().iter().map(|(_, bytes)| *bytes);
         let share = limits.fold(self.capacity(keyspace), usize::min) / WRITTEN_SHARE;
         let share = if keyspace.is_being_loaded() { share.min(LOADED_BYTES) } else { share };
-        share.max(2 * key_count(keyspace))
+        // A store must not refuse writes for the sake of values that are still plain.
+        let of_room = keyspace.store_room().map(|room| (room / 4).max(BATCH_WRITTEN_BYTES_MAX));
+        share.min(of_room.unwrap_or(usize::MAX)).max(2 * key_count(keyspace))
     }
 }
 
@@ -166,7 +169,7 @@ impl Sweeper {
         })
     }
 
-    /// Whether a bulk load that went on would fill memory with plain values.
+    /// Whether writers that went on would fill memory with plain values.
     pub(crate) fn is_behind(&self, keyspace: &Keyspace, node: Circumstances) -> bool {
         self.sweep.as_ref().is_some_and(|sweep| {
             let limited = keyspace.database_rules().limits().iter().map(|(number, _)| *number);

@@ -88,6 +88,8 @@ pub(crate) enum Cause {
     Redirect,
     /// The next command is a write, and must wait for eviction.
     Eviction,
+    /// The next command is a write, and must wait until earlier ones are compressed.
+    Compression,
     /// The next command may publish, and other shards have yet to get the earlier messages.
     Messages,
     /// The next command is a write, and there may be no memory for its reply.
@@ -170,6 +172,7 @@ impl Cause {
         Self::SlotMoving,
         Self::Redirect,
         Self::Eviction,
+        Self::Compression,
         Self::Messages,
         Self::UnknownReply,
         Self::Subscribers,
@@ -196,7 +199,7 @@ impl Cause {
             Self::SlotMoving => (TurnStart, Pace::Idle, Timeout::Fixed(SLOT_HOLD_MS_MAX)),
             Self::Redirect => (TurnStart, Pace::Idle, Timeout::Fixed(QUIET_MS)),
             Self::Eviction => (AfterMessages, Pace::EveryPass, Timeout::None),
-            Self::Messages => (AfterMessages, Pace::EveryTick, Timeout::None),
+            Self::Compression | Self::Messages => (AfterMessages, Pace::EveryTick, Timeout::None),
             Self::UnknownReply | Self::LargeReply | Self::Subscribers | Self::Workers => {
                 (AfterMessages, Pace::EveryTick, Timeout::None)
             }

@@ -4,6 +4,7 @@
 //! may ask for what the request is waiting for. It never holds a client or replies to it.
 
 pub(super) mod admission;
+mod compression;
 mod forwarded;
 mod outage;
 pub(super) mod output;
@@ -20,6 +21,7 @@ use crate::node::commands;
 use crate::node::shared::session::{ReplyMode, Transaction, changes_users, is_never_queued};
 use crate::node::shared::status::long_script::STALLED;
 
+use self::compression::Compression;
 use self::outage::Outage;
 use self::output::Output;
 use self::pause::ClientPause;
@@ -47,6 +49,7 @@ pub(crate) struct Gate {
     pub(crate) pause: ClientPause,
     pub(crate) sharding: Sharding,
     pub(crate) throttle: Throttle,
+    pub(crate) compression: Compression,
     pub(crate) publishers: Publishers,
     pub(crate) outage: Outage,
     pub(crate) output: Output,
@@ -159,6 +162,9 @@ impl Gate {
             && !self.is_script_read(client, request, env)
         {
             return Err(Cause::Eviction.into());
+        }
+        if self.compression.is_active() && !self.is_script_read(client, request, env) {
+            self.compression.check(client, request, (context.pass, context.waits))?;
         }
         if let Some(action) = self.admit(client, request, context.users, env)? {
             return Ok(action);

@@ -18,15 +18,15 @@ use crate::node::roles::net::pass::Pass;
 use crate::numbers::Millis;
 
 /// The smallest window. One eviction entry frees several times as much, even with tiny keys.
-const WINDOW_BYTES_MIN: u64 = BATCH_WRITTEN_BYTES_MAX as u64;
+pub(super) const WINDOW_BYTES_MIN: u64 = BATCH_WRITTEN_BYTES_MAX as u64;
 
 /// While a transfer paces writers, their credit is the window, but at least this. The leader cannot
 /// split a batch, and each of its writes may cause a large copy.
-const PACED_WINDOW_BYTES_MIN: u64 = 2 << 10;
+pub(super) const PACED_WINDOW_BYTES_MIN: u64 = 2 << 10;
 
 /// The quota as a share of the free memory, as a divisor. If eviction frees nothing that the writes
 /// can reuse, they halve the free memory in about two seconds.
-const QUOTA_SHARE: u64 = 256;
+pub(super) const QUOTA_SHARE: u64 = 256;
 
 const QUOTA_BYTES_MIN: u64 = 16 << 10;
 

@@ -34,6 +34,10 @@ impl Wake<'_> {
                 gate.throttle.refresh(pass, env);
                 !gate.throttle.is_exhausted(pass)
             }
+            Cause::Compression => {
+                gate.compression.refresh(env);
+                gate.compression.has_room(pass)
+            }
             Cause::Messages => gate.publishers.has_room(pass, env),
             Cause::UnknownReply | Cause::LargeReply | Cause::Subscribers | Cause::Workers => {
                 clients

@@ -1,4 +1,5 @@
-//! Paces writers so that a join, a backup or a slot migration finishes at its first attempt.
+//! Paces writers so that a join, a backup, a replica's first sync or a slot migration finishes at
+//! its first attempt.
 //!
 //! On each tick, every transfer's `pacer` turns its progress into an allowance, and the leader
 //! appends no more than the smallest. Allowances travel in the vitals: a follower's asks the leader

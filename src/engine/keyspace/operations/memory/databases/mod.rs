@@ -75,6 +75,23 @@ impl Keyspace {
         self.evicting_limits().map(room).min().unwrap_or(usize::MAX)
     }
 
+    /// The least room under any limit before keys are evicted or writes refused.
+    pub(crate) fn free_bytes(&self) -> usize {
+        let limits = self.database_rules().limits().iter();
+        let rooms = limits.map(|(database, limit)| limit.saturating_sub(self.memory_in(*database)));
+        rooms.fold(self.capacity().saturating_sub(self.memory()), usize::min)
+    }
+
+    /// The least room before writes are refused, among the limits that data which cannot be evicted
+    /// has filled to three quarters.
+    pub(crate) fn store_room(&self) -> Option<usize> {
+        let pinned = if self.has_evictable_key() { self.protected_bytes() } else { self.memory() };
+        let limits = self.database_rules().limits().iter().filter(|it| !self.can_evict_in(it.0));
+        let all = limits.map(|it| (self.memory_in(it.0), it.1)).chain([(pinned, self.capacity())]);
+        let filled = all.filter(|(bytes, limit)| *bytes > limit / 4 * 3);
+        filled.map(|(bytes, limit)| limit.saturating_sub(bytes)).min()
+    }
+
     /// Where the leader should evict next. Other databases do not pay for one that is above its own
     /// limit.
     pub(crate) fn largest_shortage(&self) -> Option<Shortage> {

@@ -1,0 +1,110 @@
+//! Compression backpressure: holds the writes that would fill memory with plain values faster than
+//! the leader compresses them, where keys would then be lost or writes refused.
+//!
+//! That applies to bulk loads, and to all writes once the data that cannot be evicted nears its
+//! limit. Such writes get a window of half the room that is left. While the leader is behind, they
+//! also get only a quota per tick, which shrinks with the room. So they settle at the speed of
+//! compression, and never stop. Other writes to a cache are not held, since it can evict for them.
+//!
+//! The leader's allowance cannot do this, because its compressed values share a proposal queue
+//! with the writes that it would hold.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use super::throttle::{PACED_WINDOW_BYTES_MIN, QUOTA_SHARE, WINDOW_BYTES_MIN, submits_write};
+use crate::base::limits::TICK_MS;
+use crate::engine::base::bytes::is_word;
+use crate::node::roles::net::client::Client;
+use crate::node::roles::net::client::verdict::{Request, Verdict};
+use crate::node::roles::net::client::waits::{Cause, Waits};
+use crate::node::roles::net::env::Env;
+use crate::node::roles::net::pass::Pass;
+use crate::numbers::Millis;
+
+/// A large write overdraws the quota. The next one waits for at most this many ticks.
+const DEBT_TICKS_MAX: u64 = 100;
+
+#[derive(Default)]
+pub(crate) struct Compression {
+    /// `None` unless values are compressed.
+    window: Option<u64>,
+    covers_all_writes: bool,
+    /// `None` unless the leader is behind.
+    quota: Option<u64>,
+    spent: u64,
+    renewed_ms: Millis,
+    /// The bytes of such writes since none was in flight, and [`Pass::written_bytes`] at the last.
+    burst: u64,
+    burst_end: u64,
+}
+
+impl Compression {
+    /// Follows the state that the apply role publishes.
+    #[inline]
+    pub(crate) fn refresh(&mut self, env: &Env) {
+        match env.shared.apply.plain_room.load(Relaxed) {
+            usize::MAX => self.window = None,
+            room => self.follow(room as u64, env),
+        }
+    }
+
+    #[cold]
+    fn follow(&mut self, room: u64, env: &Env) {
+        let (apply, room) = (&env.shared.apply, room / env.mailboxes.nets.len() as u64);
+        self.window = Some((room / 2).max(WINDOW_BYTES_MIN));
+        self.covers_all_writes = apply.is_store_filling.load(Relaxed);
+        let quota = (room / QUOTA_SHARE).max(PACED_WINDOW_BYTES_MIN);
+        self.quota = apply.is_compression_behind.load(Relaxed).then_some(quota);
+        let ticks = env.now.monotonic_ms.saturating_sub(self.renewed_ms) / TICK_MS;
+        self.renewed_ms += ticks * TICK_MS;
+        let debt = self.quota.map_or(0, |quota| self.spent.min(DEBT_TICKS_MAX * quota));
+        self.spent = debt.saturating_sub(ticks.saturating_mul(quota));
+    }
+
+    #[inline]
+    pub(crate) fn is_active(&self) -> bool {
+        self.window.is_some()
+    }
+
+    /// Other writers must not fill the window, or a load could starve.
+    fn in_flight(&self, pass: &Pass) -> u64 {
+        let unanswered = pass.unanswered_write_bytes();
+        let is_answered = pass.written_bytes() - unanswered > self.burst_end;
+        if is_answered { 0 } else { self.burst.min(unanswered) }
+    }
+
+    pub(crate) fn has_room(&self, pass: &Pass) -> bool {
+        self.window.is_none_or(|window| {
+            self.in_flight(pass) < window && self.quota.is_none_or(|it| self.spent < it)
+        })
+    }
+
+    /// Precondition: it [is active](Self::is_active).
+    #[inline(never)]
+    pub(crate) fn check(
+        &mut self,
+        client: &Client,
+        Request { spec, argv, .. }: Request<'_>,
+        (pass, waits): (&Pass, &Waits),
+    ) -> Verdict {
+        let is_queued = client.session.transaction.is_some();
+        let is_load = match spec.name {
+            "restore" | "raft.restore" | "raft.extend" => !is_queued,
+            "raft.shard" => argv.get(1).is_some_and(|it| is_word(it, "UNIT")),
+            _ => false,
+        };
+        let is_write = self.covers_all_writes && submits_write(client, spec, argv);
+        if (is_load || is_write) && (!self.has_room(pass) || waits.has_earlier(Cause::Compression))
+        {
+            return Err(Cause::Compression.into());
+        }
+        // Queued commands count at once, so that their EXEC waits for them.
+        if !(is_load || is_write || self.covers_all_writes && is_queued) {
+            return Ok(());
+        }
+        let bytes: u64 = argv.iter().map(|it| it.len() as u64).sum();
+        self.spent += bytes;
+        (self.burst, self.burst_end) = (self.in_flight(pass) + bytes, pass.written_bytes());
+        Ok(())
+    }
+}
