@@ -106,6 +106,9 @@ pub(crate) enum Feature {
     /// RESTORE and slot migrations take compressed values in their stored form, and a table adopts
     /// their dictionaries.
     StoredPayloads,
+    /// Long strings are compressed in blocks, and hashes as one value. Commands pay only for the
+    /// blocks that they decode.
+    StoredForms,
 }
 
 /// The Redis version whose options and results a cluster has. Scripts can store it, so changing it

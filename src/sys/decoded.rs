@@ -1,7 +1,7 @@
-//! Keeps the decoded form of the compressed strings that this thread reads often, so that a hot key
+//! Keeps the decoded form of the compressed blocks that this thread reads often, so that a hot key
 //! costs about as much as a plain one.
 //!
-//! A copy is found by the bytes that it was decoded from, so it can never be outdated. A string
+//! A copy is found by the bytes that it was decoded from, so it can never be outdated. A block
 //! gets one at its second read in a row among those that share its slot, so a scan displaces none.
 
 use std::cell::RefCell;
@@ -44,11 +44,11 @@ struct Slot {
 /// Passes the decoded form of `encoded` to `read`. `dictionary` identifies what else `decode`
 /// depends on.
 #[inline]
-pub(crate) fn read(
+pub(crate) fn read<T>(
     (dictionary, encoded): (u64, &[u8]),
     decode: impl FnOnce() -> Vec<u8>,
-    read: impl FnOnce(&[u8]),
-) {
+    read: impl FnOnce(&[u8]) -> T,
+) -> T {
     CACHE.with_borrow_mut(|cache| {
         let hash = xxh3_64_with_seed(encoded, dictionary);
         let Some(slot) = cache.slot(hash) else { return read(&decode()) };
@@ -59,11 +59,11 @@ pub(crate) fn read(
             return read(decoded);
         }
         let (decoded, mark) = (decode(), (hash >> 32) as u32);
-        read(&decoded);
         if mem::replace(&mut slot.missed, mark) == mark {
             cache.insert(hash, encoded, &decoded);
         }
-    });
+        read(&decoded)
+    })
 }
 
 /// Lets this thread keep up to `bytes`, rounded down to a power of two. A change drops all copies.

@@ -153,6 +153,11 @@ fn bullmq_does_every_job() {
 }
 
 #[test]
+fn bullmq_drains_a_store_that_is_full_of_compressed_jobs() {
+    node_with("full_bullmq.mjs", "--layout folded --maxmemory 2mb --compress-values yes");
+}
+
+#[test]
 fn a_lock_in_lua_excludes_and_wakes() {
     node("lua_lock.mjs", Layout::Split);
 }

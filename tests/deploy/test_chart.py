@@ -118,6 +118,7 @@ class Chart(unittest.TestCase):
         for shards in (0, 2):
             files = str(every(render(shards=shards, **values), "ConfigMap"))
             self.assertIn("maxmemory-policy allkeys-adaptive", files)
+            self.assertIn("compress-values yes", files)
             self.assertIn("on-majority-loss recover", files)
 
     def test_the_pinned_example_qualifies_for_exclusive_cpus(self) -> None:

@@ -22,6 +22,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod blocked;
+mod compressor;
 mod docs;
 mod forwarded;
 mod keyspace;
@@ -51,7 +52,7 @@ use wire::Connection;
 const REDIS_COMMANDS: u64 = 150_000;
 const VALKEY_COMMANDS: u64 = 100_000;
 
-/// Without pipelines, and with four more round trips for each.
+/// Without pipelines, and with about ten more round trips for each.
 const COMPRESSED_COMMANDS: u64 = 8_000;
 
 /// Commands of one sequence: enough that the few keys are used often, and few enough to shrink.
@@ -100,6 +101,11 @@ impl Sides {
         }
         if self.ports.compresses {
             steps.retain(|step| !differences::is_among("object|encoding", &step.words));
+            // Rollbacks end at the first WATCH.
+            let mut early = 0..steps.len() / 2;
+            steps.retain(|step| {
+                early.next().is_none() || !differences::is_among("watch", &step.words)
+            });
         }
         if self.entry.is_some() {
             forwarded::keep_comparable(&mut steps);
@@ -136,7 +142,14 @@ impl Sides {
         };
         let mut pair = Pair::open(ports)?;
         pair.run(steps)?;
-        assert!(!ports.compresses || steps.len() < SEQUENCE / 2 || pair.compressed > 0);
+        if let Some(it) = pair.compressor.as_ref().filter(|_| steps.len() >= SEQUENCE / 2) {
+            assert!(
+                it.rollbacks > 0 && it.compressed > it.found / 4,
+                "{} of {}",
+                it.compressed,
+                it.found
+            );
+        }
         let mut probe = pair.probe()?;
         let explained = keyspace::compare_all(&mut probe).map_err(at_end)?;
         let digests = self.digests();
@@ -218,7 +231,7 @@ fn a_cluster_answers_as_valkey_does_and_its_nodes_agree() {
 }
 
 #[test]
-fn a_cluster_answers_as_redis_does_with_its_strings_compressed() {
+fn a_cluster_answers_as_redis_does_with_its_values_compressed() {
     let mut sides = Sides::start(Reference::Redis);
     sides.ports.compresses = true;
     compare_with(sides, COMPRESSED_COMMANDS);

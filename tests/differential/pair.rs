@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::blocked::Waiting;
 use super::compare::{Verdict, compare};
+use super::compressor::Compressor;
 use super::generate::{CONNECTIONS, SUBSCRIBERS, Step, is_resp3};
 use super::reference::Reference;
 use super::scripts;
@@ -36,7 +37,7 @@ pub struct Ports {
     pub redis: u16,
     /// The port of each node.
     pub mayfly: Vec<u16>,
-    /// The strings of database 0 are compressed after each command.
+    /// The strings and hashes of database 0 are compressed after each command.
     pub compresses: bool,
 }
 
@@ -230,9 +231,8 @@ pub struct Pair {
     waiting: Vec<Option<Waiting>>,
     /// Number of blocked commands that were unblocked by a write.
     pub served: u64,
-    /// With [`Ports::compresses`]: a connection for that, and how many values it has compressed.
-    compressor: Option<Connection>,
-    pub compressed: i64,
+    /// With [`Ports::compresses`].
+    pub compressor: Option<Compressor>,
 }
 
 impl Pair {
@@ -262,12 +262,8 @@ impl Pair {
             twins[0].call(&["SCRIPT", "LOAD", script.text])?;
         }
         let readers = ports.mayfly.iter().map(|port| Connection::open(*port));
-        let mut compressor =
-            ports.compresses.then(|| Connection::open(ports.mayfly[0])).transpose()?;
-        compressor.as_mut().map(|it| it.call(&["CLIENT", "NO-TOUCH", "ON"])).transpose()?;
         Ok(Self {
-            compressor,
-            compressed: 0,
+            compressor: ports.compresses.then(|| Compressor::open(ports.mayfly[0])).transpose()?,
             twins,
             ports: ports.clone(),
             explained: 0,
@@ -313,27 +309,15 @@ impl Pair {
             };
             let result = result.and_then(|()| self.served());
             let result = result.and_then(|()| self.messages(at + len == steps.len()));
-            let result = result.and_then(|()| self.compress());
+            let result = result.and_then(|()| match &mut self.compressor {
+                Some(compressor) => Ok(compressor.run(&steps[at])?),
+                None => Ok(()),
+            });
             at += len;
             result.map_err(|failure| within(failure, at))?;
         }
         let mut all = 0..CONNECTIONS;
         all.try_for_each(|at| self.free(at)).map_err(|failure| within(failure, at))
-    }
-
-    fn compress(&mut self) -> Result<(), Failure> {
-        let Some(connection) = &mut self.compressor else { return Ok(()) };
-        let keys = connection.call(&["SCAN", "0", "COUNT", "100000", "TYPE", "string"])?;
-        let keys = Vec::from_iter(keys.elements()[1].elements().iter().map(Value::bytes));
-        if keys.is_empty() {
-            return Ok(());
-        }
-        let values = connection.call(&[&[&b"MGET"[..]], &keys[..]].concat())?;
-        let pairs = keys.into_iter().zip(values.elements().iter().map(Value::bytes));
-        let [dictionary, values] = support::frames::commands(pairs);
-        connection.call(&dictionary)?;
-        self.compressed += connection.call(&values)?.integer().unwrap();
-        Ok(())
     }
 
     fn block(&mut self, step: &Step) -> Result<(), Failure> {

@@ -5,6 +5,8 @@ resources:
 
 config:
   maxmemory-policy: allkeys-adaptive
+  # Fits two to five times as much JSON or HTML, for about twice the CPU time per request.
+  compress-values: "yes"
   # Saves reads a round trip. Assumes that the clock rates of the machines differ by at most 10 %.
   raft.read-leases: auto
   # A recovery can lose the last acknowledged writes, so an invalidated value can come back. Give

@@ -8,7 +8,7 @@ pub(crate) mod blocking;
 pub(crate) mod clients;
 pub(crate) mod cluster;
 pub(crate) mod collection;
-pub(super) mod compress;
+pub(crate) mod compress;
 pub(crate) mod connection;
 pub(crate) mod context;
 pub(crate) mod cost;

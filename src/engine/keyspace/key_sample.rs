@@ -12,9 +12,7 @@ use std::collections::BinaryHeap;
 
 use super::{EntryRef, Keyspace};
 use crate::base::random::Random;
-use crate::engine::types::string::Digits;
 use crate::engine::types::string::compression::{SAMPLE_BYTES, estimate};
-use crate::engine::types::value::ValueRef;
 
 /// With the names, a full sample takes about 2 MiB. It estimates a tenth of the data with a
 /// standard error of about 4 %.
@@ -116,15 +114,17 @@ impl KeySample {
         at: usize,
         fraction: f64,
     ) {
-        let (ValueRef::String(string), key) = (entry.value, &mut self.keys[at]) else { return };
-        if string.is_compressed() {
-            key.saved_bytes = string.len().saturating_sub(string.stored_len()) as u64;
+        let (Some(len), key) = (keyspace.plain_len(entry.value), &mut self.keys[at]) else {
+            return;
+        };
+        if let Some(compressed) = entry.value.compressed() {
+            key.saved_bytes = len.saturating_sub(compressed.stored.len()) as u64;
         } else if keyspace.is_compressible(database, entry) {
-            key.compressible_bytes = string.len() as u64;
+            key.compressible_bytes = len as u64;
             let is_chosen = fraction * keyspace.memory() as f64 <= SAMPLE_BYTES as f64;
-            if is_chosen && self.copied_bytes + string.len() <= SAMPLE_BYTES {
-                self.copied_bytes += string.len();
-                key.value = Some(string.as_bytes(&mut Digits::default()).into());
+            if is_chosen && self.copied_bytes + len <= SAMPLE_BYTES {
+                self.copied_bytes += len;
+                key.value = super::plain_of(entry.value).map(|it| it.to_vec().into());
             }
         }
     }

@@ -49,6 +49,7 @@ pub(crate) use interest::{Place, SessionId, WatchError, Watching};
 use migration::Migration;
 pub(super) use operations::adoption::{Stored, Unusable};
 use operations::compression::Compression;
+pub(in crate::engine) use operations::compression::plain_of;
 pub(crate) use operations::compression::{Gathered, SavedDictionaries, Selection};
 pub(crate) use operations::databases::DefragCursor;
 pub(crate) use operations::flushed::{FlushFacts, FlushedReader, FlushedTable, ReleasedTable};
@@ -110,6 +111,7 @@ pub struct Keyspace {
     sealed: Sealed,
     account: Account,
     compression: Compression,
+    decoded_hashes: operations::compressed_hashes::Decoded,
     encoding_limits: EncodingLimits,
     usage: Usage,
     sharing: Sharing,

@@ -3,12 +3,15 @@
 //! They are packed as tightly as in a table, into pages of the sizes that the table frees. Deleting
 //! a million keys therefore takes hardly any memory.
 
+use std::sync::Arc;
+
 use super::entry::{Entry, Stamp};
 use super::table::{OBJECTS_PER_PAGE, PAGE_BYTES, RECORD_BYTES_MAX};
 use super::usage::USAGE_BITS;
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::deadline::StoredDeadline;
 use crate::engine::types::string::Digits;
+use crate::engine::types::string::compression::{CompressedRef, Dictionary};
 use crate::engine::types::value::Value;
 
 /// A table keeps a key and a string of this total length in a record too, so the string has no
@@ -17,6 +20,9 @@ pub(super) const PACKED_BYTES_MAX: usize = RECORD_BYTES_MAX - 8;
 
 /// Stands for the length of the string if the value is in `objects`.
 const OBJECT: u16 = u16::MAX;
+
+/// Set in the length of stored bytes, which are followed by the number of their dictionary.
+const COMPRESSED: u16 = 1 << 15;
 
 const HAS_DEADLINE: u32 = 1 << USAGE_BITS;
 const DATABASE_SHIFT: u32 = USAGE_BITS + 1;
@@ -27,6 +33,7 @@ pub(super) struct RemovedEntries {
     /// For each entry: key, string, deadline if any, the two lengths, and a word with the rest.
     records: Pages<u8, PAGE_BYTES>,
     objects: Pages<Value, OBJECTS_PER_PAGE>,
+    dictionaries: Vec<Arc<Dictionary>>,
     /// The order relative to other undo steps: a number of those, and how many entries followed.
     runs: Vec<(usize, usize)>,
 }
@@ -40,7 +47,11 @@ impl RemovedEntries {
             _ => self.runs.push((steps, 1)),
         }
         let (Entry { key, value, deadline, stamp }, mut digits) = (entry, Digits::default());
+        let compressed = value.view().compressed();
+        let compressed = compressed.filter(|it| key.len() + it.stored.len() <= RECORD_BYTES_MAX);
+        let dictionary = compressed.map(|it| self.number_of(it.dictionary).to_ne_bytes());
         let string = match &value {
+            _ if compressed.is_some() => compressed.map(|it| it.stored),
             Value::String(it) if it.view().is_compressed() => None,
             Value::String(it) if !it.is_growing() && key.len() + it.len() <= PACKED_BYTES_MAX => {
                 Some(it.as_bytes(&mut digits))
@@ -52,12 +63,14 @@ impl RemovedEntries {
             StoredDeadline::NONE => (0, &[][..]),
             _ => (HAS_DEADLINE, &bytes[..]),
         };
+        let form = if compressed.is_some() { COMPRESSED } else { 0 };
         let parts: [&[u8]; _] = [
             &key,
             string.unwrap_or_default(),
+            dictionary.as_ref().map_or(&[], |it| &it[..]),
             deadline,
             &(key.len() as u16).to_ne_bytes(),
-            &string.map_or(OBJECT, |it| it.len() as u16).to_ne_bytes(),
+            &string.map_or(OBJECT, |it| it.len() as u16 | form).to_ne_bytes(),
             &(u32::from(database) << DATABASE_SHIFT | flag | stamp.usage() as u32).to_ne_bytes(),
         ];
         let page = self.records.with_room(parts.iter().map(|part| part.len()).sum());
@@ -65,6 +78,12 @@ impl RemovedEntries {
         if string.is_none() {
             self.objects.with_room(1).push(value);
         }
+    }
+
+    fn number_of(&mut self, dictionary: &Arc<Dictionary>) -> u16 {
+        let known = self.dictionaries.iter().rposition(|it| Arc::ptr_eq(it, dictionary));
+        self.dictionaries.extend(known.is_none().then(|| Arc::clone(dictionary)));
+        known.unwrap_or(self.dictionaries.len() - 1) as u16
     }
 
     /// Takes the last entry and its database, if it was deleted after `steps` other undo steps.
@@ -80,6 +99,12 @@ impl RemovedEntries {
         };
         let value = match string_len {
             OBJECT => self.objects.top().pop().expect(PUSHED),
+            len @ COMPRESSED.. => {
+                let dictionary =
+                    &self.dictionaries[usize::from(u16::from_ne_bytes(pop_array(page)))];
+                let read = |stored: &[u8]| CompressedRef { stored, dictionary }.to_owned().into();
+                pop_bytes(page, (len - COMPRESSED).into(), read)
+            }
             len => pop_bytes(page, len.into(), Value::string),
         };
         let key = pop_bytes(page, key_len.into(), SmallBytes::new);

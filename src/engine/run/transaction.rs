@@ -8,7 +8,7 @@ use crate::engine::command::batch::{Caller, Command};
 use crate::engine::command::demand::Demand;
 use crate::engine::command::{State, spec, traits};
 use crate::engine::handlers::Context;
-use crate::engine::handlers::compress::may_decompress;
+use crate::engine::handlers::compress::expands;
 use crate::engine::handlers::context::budget::retry::Retry;
 use crate::engine::handlers::context::budget::{Budget, growth_bound};
 use crate::engine::handlers::context::dispatch::propagate;
@@ -69,7 +69,7 @@ impl Context<'_> {
         let has_compressed = self.keyspace.has_compressed_values();
         let growth = commands.clone().try_fold(0, |sum, command| match spec(command.id) {
             spec if spec.may_amplify() => None,
-            spec if has_compressed && may_decompress(spec) => None,
+            _ if has_compressed && expands(self.keyspace, &command) => None,
             // SCAN counts towards the work limit, and visits the same keys on all nodes only under
             // an undo log.
             spec if spec.name == "scan" => None,

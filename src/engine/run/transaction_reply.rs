@@ -91,7 +91,10 @@ impl Context<'_> {
             matches!(name, "getrange" | "substr") && self.level.has(Feature::ExactCharges);
         reach(command, |key| match self.keyspace.peek(command.database, key) {
             // It is copied, however long it is.
-            Some(entry) if is_range || entry.value.compressed().is_some() => {
+            Some(entry)
+                if is_range
+                    || matches!(entry.value, ValueRef::String(it) if it.is_compressed()) =>
+            {
                 estimate.string_bytes += entry.bytes();
             }
             Some(entry) if matches!(entry.value, ValueRef::String(_)) => {

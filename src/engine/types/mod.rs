@@ -29,10 +29,13 @@ mod table_tests;
 mod tests;
 pub(crate) mod value;
 
-/// Every data type, as `Variant(what a Value holds): the DataType => what a ValueRef holds`.
+/// Every data type, as `Variant(what a Value holds): the DataType => what a ValueRef holds`. The
+/// first line is no type of its own, but the compressed form of one.
 macro_rules! data_types {
     ($define:ident) => {
         $define! {
+            CompressedHash(hash::compressed::CompressedHash): hash::compressed::CompressedHash
+                => hash::compressed::CompressedHashRef<'a>,
             String(string::StringValue): string::StringValue => string::StringRef<'a>,
             List(list::List): list::List => &'a list::List,
             Set(set::Set): set::Set => &'a set::Set,

@@ -9,6 +9,7 @@ use super::containers::undo_log::UndoLog;
 use super::data_type::{CommandSink, DataType, TypeInfo};
 use super::encoding_limits::EncodingLimits;
 use super::hash::Hash as HashValue;
+use super::hash::compressed::CompressedHashRef;
 use super::modules::Module;
 use super::resume::Position;
 use super::string::compression::CompressedRef;
@@ -43,6 +44,9 @@ pub trait Readable {
 
     /// Returns WRONGTYPE for a value of any other type.
     fn read(value: ValueRef<'_>) -> Result<Self::Ref<'_>, CommandError>;
+
+    /// Unlike [`Self::read`], this also holds for a compressed hash.
+    fn is_type_of(value: ValueRef<'_>) -> bool;
 }
 
 macro_rules! define {
@@ -61,7 +65,8 @@ macro_rules! define {
             $($variant($borrowed),)*
         }
 
-        pub(in crate::engine) static TYPES: &[TypeInfo] = &[$(TypeInfo::of::<$type>(),)*];
+        pub(in crate::engine) static TYPES: &[TypeInfo] =
+            [$(TypeInfo::of::<$type>(),)*].split_at(1).1;
 
         /// Evaluates `$body` with the content of `$value` as `$it`, and its type as `$t`.
         macro_rules! dispatch {
@@ -126,6 +131,10 @@ macro_rules! define {
                 let ValueRef::$variant(it) = value else { return Err(CommandError::WrongType) };
                 Ok(it)
             }
+
+            fn is_type_of(value: ValueRef<'_>) -> bool {
+                value.code() == <Self as DataType>::CODE
+            }
         })*
     };
 }
@@ -177,6 +186,16 @@ impl Value {
 
     pub(in crate::engine) fn share(&mut self, sharing: &mut Sharing<'_>) -> Option<Self> {
         dispatch!(self, |it: T| <T as DataType>::share(it, sharing).map(Self::from))
+    }
+
+    /// Makes a compressed value plain.
+    #[cold]
+    pub(in crate::engine) fn decompress(&mut self) {
+        match self {
+            Self::String(string) => string.decompress(),
+            Self::CompressedHash(hash) => *self = CompressedHashRef::from(&*hash).decode().into(),
+            _ => {}
+        }
     }
 
     /// See [`ValueRef::expiring_fields`].
@@ -273,7 +292,11 @@ impl<'a> ValueRef<'a> {
 
     #[inline]
     pub(in crate::engine) fn compressed(self) -> Option<CompressedRef<'a>> {
-        if let Self::String(string) = self { string.compressed() } else { None }
+        match self {
+            Self::String(string) => string.compressed(),
+            Self::CompressedHash(hash) => Some(hash.0),
+            _ => None,
+        }
     }
 
     /// The earliest deadline of a hash field or set member, or 0 if there is none.

@@ -68,7 +68,8 @@ fn fill(node: &Node) -> (Range<u64>, u64) {
 
 fn wait_until_swept(client: &mut Client) {
     wait::until_true("all values are compressed", LONG, || {
-        client.call("DBSIZE") == Value::Integer(client.number("compressed_values"))
+        let values = client.number::<i64>("compressed_values");
+        client.call("DBSIZE") == Value::Integer(values - PROTECTED_KEYS as i64)
     });
 }
 
@@ -110,7 +111,8 @@ fn it_survives_a_new_leader_a_replacement_a_flush_and_being_turned_off() {
     let mut client = cluster.client(follower);
     client.wait_for("compression_enabled", "1");
     let (keys, _) = fill(&cluster[follower]);
-    assert_eq!(protected_client(&cluster[follower]).call("OBJECT ENCODING k0"), Value::bulk("raw"));
+    let mut protected = protected_client(&cluster[follower]);
+    assert_eq!(protected.call("OBJECT ENCODING k0"), Value::bulk("compressed"));
 
     cluster[leader].kill();
     write(&mut client, keys.end..keys.end + 300);
@@ -136,6 +138,7 @@ fn it_survives_a_new_leader_a_replacement_a_flush_and_being_turned_off() {
     write(&mut client, 0..3000);
     assert_eq!(client.call("OBJECT ENCODING k2999"), Value::bulk("raw"));
     client.call("DELMATCH *");
+    protected.call("DELMATCH *");
     client.wait_for("compression_dictionary_bytes", "0");
     check_digests(&cluster.ports());
 }

@@ -116,7 +116,7 @@ settings! {
         "Under an adaptive policy, evict large keys sooner than small ones that are read as often. \
          Turn it off to minimize the bytes that miss instead of the requests";
     CompressValues: "compress-values", "no", Kind::YesNo,
-        "Compress evictable strings of 128 bytes to 256 KiB in the background once a cache is \
+        "Compress strings and hashes in the background once the memory is \
          three quarters full. It then holds more keys, and reads take more CPU time";
 }
 

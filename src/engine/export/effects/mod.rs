@@ -93,7 +93,8 @@ fn record_key(
         }
         (Change::InPlace, Some((_, Effect::Parts(write))))
         | (Change::InPlace | Change::Made, Some((_, Effect::Builds(write)))) => {
-            let edit = Edit { arguments, reply, before, after: entry.value, removed };
+            let edit =
+                Edit { arguments, reply, before, after: keyspace.decoded(entry.value), removed };
             write(&mut writer, &edit).is_some()
         }
         (Change::InPlace, Some((_, Effect::ByHandler))) => true,

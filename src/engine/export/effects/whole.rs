@@ -5,7 +5,7 @@ use crate::engine::export::rdb;
 use crate::engine::keyspace::EntryRef;
 use crate::engine::keyspace::effects::CommandWriter;
 use crate::engine::types::data_type::CommandSink;
-use crate::engine::types::string::Digits;
+use crate::engine::types::string::{Digits, StringRef};
 use crate::engine::types::value::ValueRef;
 use crate::numbers::Millis;
 
@@ -17,7 +17,10 @@ pub(in crate::engine) fn write(
 ) {
     // SET does all three steps in one command.
     if let ValueRef::String(string) = entry.value {
-        let mut digits = Digits::default();
+        // After APPEND, the target of a migration would never compress it.
+        let plain = string.is_compressed().then(|| string.to_vec());
+        let (string, mut digits) =
+            (plain.as_deref().map_or(string, StringRef::from_bytes), Digits::default());
         let mut pieces = string.pieces(0..string.len(), &mut digits);
         let bytes = &*pieces.next().unwrap_or_default();
         match entry.deadline_ms {

@@ -81,7 +81,7 @@ fn table_stats(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 /// DEBUG HTSTATS-KEY key
 fn table_stats_of_key(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let entry = context.keyspace.peek(context.database, arguments[0]);
-    let len = match &entry.ok_or(CommandError::NoSuchKey)?.value {
+    let len = match context.keyspace.decoded(entry.ok_or(CommandError::NoSuchKey)?.value) {
         ValueRef::Hash(hash) if hash.encoding() != HashEncoding::Listpack => hash.len(),
         ValueRef::Set(set) if set.encoding() == SetEncoding::Hashtable => set.len(),
         _ => {

@@ -259,9 +259,11 @@ fn append_in_place(context: &mut Context<'_>, key: &[u8], payload: &[u8]) -> Res
         input.size_check()(elements.len()).map_err(refusal)?;
     }
     let outcome = match value {
-        ValueRef::Hash(_) => keyspace.change_hash(database, key, |it| {
-            it.read_elements(kind, input).map(|()| mark(Some(it)))
-        })?,
+        ValueRef::Hash(_) | ValueRef::CompressedHash(_) => {
+            keyspace.change_hash(database, key, |it| {
+                it.read_elements(kind, input).map(|()| mark(Some(it)))
+            })?
+        }
         ValueRef::Set(_) => keyspace.change_expiring(database, key, |it: &mut Set| {
             it.read_elements(kind, input).map(|()| mark(it.as_fields_mut()))
         })?,
@@ -307,8 +309,12 @@ fn continue_value(
     context.end_trial();
     let mut input = context.room_for_part(part.piece).input(part.piece);
     context.keyspace.will_patch(None);
+    let may_compress = context.keyspace.compresses_values() && context.keyspace.has_stored_forms();
     let value = context.keyspace.get_mut(database, key).ok_or(CommandError::NoSuchKey)?;
     value.read_continuation(&mut input).map_err(refusal)?;
+    if let (Value::String(string), true) = (value, part.is_last && may_compress) {
+        string.end_growth();
+    }
     context.keyspace.send_change(database, key, |writer, entry| match entry.value {
         ValueRef::String(string) => {
             writer.write("APPEND", &[string.range(old_len..usize::MAX, &mut Digits::default())]);

@@ -297,9 +297,8 @@ fn move_key(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     context.check_transfer(target)?;
     let is_free = context.keyspace.peek(target, key).is_none();
     // The other database lacks the dictionary, so the value becomes plain.
-    if is_free
-        && context.keyspace.held_string(context.database, key).is_some_and(|it| it.is_compressed())
-    {
+    let value = context.keyspace.held_value(context.database, key);
+    if is_free && value.is_some_and(|it| it.compressed().is_some()) {
         context.check_growth()?;
     }
     let moves = is_free && context.keyspace.relocate(context.database, key, target, key);

@@ -252,7 +252,7 @@ impl Context<'_> {
             ([], _, at_ms) => {
                 _ = self.keyspace.set_deadline(database, key, Deadline::Absolute(at_ms))
             }
-            ([field], ValueRef::Hash(_), _) => {
+            ([field], ValueRef::Hash(_) | ValueRef::CompressedHash(_), _) => {
                 mark_field::<Hash>(self.keyspace, database, key, field)
             }
             ([field], ValueRef::Set(_), _) => {

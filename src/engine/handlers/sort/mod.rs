@@ -21,7 +21,7 @@ use crate::engine::command::Effect::Whole;
 use crate::engine::command::{
     Categories, CommandSpec, Docs, Flags, KeyAccess, KeySpec, Keys, access,
 };
-use crate::engine::keyspace::{Deadline, Keyspace};
+use crate::engine::keyspace::Deadline;
 use crate::engine::types::list::{Builder, List};
 use crate::engine::types::value::{Value, ValueRef};
 use crate::numbers::Millis;
@@ -122,12 +122,12 @@ impl<'a> Options<'a> {
 /// replaces the first `*` to form a key name, and the result is that key's string or, with
 /// `->field`, that hash field.
 fn follow(
-    keyspace: &Keyspace,
-    database: u8,
+    context: &Context<'_>,
     pattern: &[u8],
     element: &[u8],
     room: &mut Room,
 ) -> Result<Option<Vec<u8>>> {
+    let (keyspace, database) = (&*context.keyspace, context.database);
     if pattern == b"#" {
         return copy(element, room).map(Some);
     }
@@ -145,6 +145,9 @@ fn follow(
     }
     let found = match (keyspace.get(database, &key), field) {
         (Some(ValueRef::Hash(hash)), Some(field)) => hash.at_time(keyspace.clock_ms()).get(field),
+        (Some(ValueRef::CompressedHash(hash)), Some(field)) => {
+            return context.decode_hash(hash)?.get(field).map(|it| copy(it, room)).transpose();
+        }
         (Some(ValueRef::String(string)), None) => {
             return room.take(string.len()).map(|()| Some(string.to_vec()));
         }
@@ -214,7 +217,7 @@ fn sort_elements(
     // Any number of elements can refer to the same long weight, which the estimate cannot foresee.
     let spent_max = context.request.work.spent().saturating_add(context.work_left());
     let mut weight = |element: &Bytes<'_>| {
-        let found = follow(context.keyspace, context.database, pattern, element, &mut room)?;
+        let found = follow(context, pattern, element, &mut room)?;
         context.request.work.add(2 * steps_of_bytes(found.as_ref().map_or(0, Vec::len)));
         if context.request.work.spent() > spent_max { Err(TOO_MUCH_WORK) } else { Ok(found) }
     };
@@ -291,7 +294,7 @@ fn sorted(context: &Context<'_>, key: &[u8], options: &Options<'_>) -> Result<Ou
     let mut output = Vec::with_capacity(range.len() * gets.len());
     for element in &elements[range] {
         for pattern in gets {
-            let found = follow(keyspace, database, pattern, element, room)?;
+            let found = follow(context, pattern, element, room)?;
             context.request.work.add(steps_of_bytes(found.as_ref().map_or(0, Vec::len)));
             output.push(found);
         }

@@ -260,6 +260,7 @@ impl Keyspace {
 
     /// The events since the last call, in order.
     pub(crate) fn take_events(&mut self) -> Vec<Event> {
+        self.decoded_hashes = Default::default();
         let mut events = self.events.take(self.journal.is_some());
         if self.hidden.is_any() {
             self.withhold_hidden(&mut events);

@@ -1,4 +1,4 @@
-//! Finds the strings to compress, and replaces them with the frames that the leader has logged.
+//! Finds the values to compress, and replaces them with the frames that the leader has logged.
 //!
 //! Compression is no write: it keeps a key's version, and reaches neither clients nor the journal.
 //! A dictionary counts towards the memory of its database, and goes with its table in a flush.
@@ -9,8 +9,11 @@ use super::scan::digest_of;
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::keyspace::table::{CompressionStats, Content, Dictionaries, RECORD_BYTES_MAX};
 use crate::engine::keyspace::{EntryRef, Keyspace};
-use crate::engine::types::string::compression::{Compressed, Dictionary, LENGTHS, SLOTS};
-use crate::engine::types::string::{Digits, StringRef, StringValue};
+use crate::engine::types::hash::Hash;
+use crate::engine::types::string::compression::{
+    BLOCK_BYTES, Compressed, Dictionary, FRAME_BYTES_MAX, LENGTHS, SLOTS, is_one_frame,
+};
+use crate::engine::types::string::{Digits, StringValue};
 use crate::engine::types::value::{Value, ValueRef};
 
 /// Reading a record takes about as long as checking this many slots.
@@ -20,13 +23,15 @@ const SLOTS_PER_RECORD: usize = 32;
 pub(in crate::engine) struct Compression {
     /// `compress-values`.
     pub(crate) is_enabled: bool,
+    /// [`Feature::StoredForms`](crate::level::Feature::StoredForms).
+    has_stored_forms: bool,
     /// Replicated: the leader has yet to compress much of what has been written.
     is_behind: bool,
     /// A node-local shortcut: without it, no table has a dictionary and nothing is behind.
     has_begun: bool,
 }
 
-/// Which strings a sweep takes.
+/// Which values a sweep takes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Selection {
     pub(crate) database: u8,
@@ -39,12 +44,21 @@ pub(crate) struct Selection {
     pub(crate) takes_current: bool,
 }
 
-/// Copies of keys and their strings.
+/// A copy of a key and its value.
+pub(crate) struct Candidate {
+    pub(crate) key: SmallBytes,
+    /// The string, or the base of the hash.
+    pub(crate) plain: StringValue,
+    pub(crate) is_compressed: bool,
+}
+
 #[derive(Default)]
 pub(crate) struct Gathered {
-    pub(crate) values: Vec<(SmallBytes, StringValue)>,
-    /// The length of the keys and the plain strings.
+    pub(crate) values: Vec<Candidate>,
+    /// The length of the keys and the plain values.
     pub(crate) bytes: usize,
+    /// See [`Keyspace::block_len`].
+    pub(crate) block_len: usize,
 }
 
 impl Gathered {
@@ -59,11 +73,35 @@ pub(crate) struct SavedDictionaries<'a> {
     pub(crate) current: usize,
 }
 
+/// A copy of a string, or the base of a hash that can be compressed.
+pub(in crate::engine) fn plain_of(value: ValueRef<'_>) -> Option<StringValue> {
+    let base = match value {
+        ValueRef::String(string) => return Some(string.to_value()),
+        ValueRef::Hash(hash) => hash.to_base(),
+        ValueRef::CompressedHash(hash) => hash.decode().to_base(),
+        _ => None,
+    };
+    base.map(|it| StringValue::from_bytes(&it))
+}
+
 impl Keyspace {
     /// `compress-values`.
     #[inline]
     pub(crate) fn compresses_values(&self) -> bool {
         self.compression.is_enabled
+    }
+
+    pub(in crate::engine) fn has_stored_forms(&self) -> bool {
+        self.compression.has_stored_forms
+    }
+
+    pub(in crate::engine) fn set_stored_forms(&mut self, has_them: bool) {
+        self.compression.has_stored_forms = has_them;
+    }
+
+    /// The plain length of the frames that the cluster's level expects.
+    pub(in crate::engine) fn block_len(&self) -> usize {
+        if self.has_stored_forms() { BLOCK_BYTES } else { FRAME_BYTES_MAX }
     }
 
     /// False if nothing is or will be compressed. It may differ between nodes.
@@ -122,23 +160,33 @@ impl Keyspace {
 
     /// Whether `compress-values` applies to an entry, which may be compressed already.
     pub(crate) fn is_compressible(&self, database: u8, entry: EntryRef<'_>) -> bool {
-        // The policy covers no keys, those with a TTL, or all.
+        // Level 8 takes only evictable keys. The policy covers none, those with a TTL, or all.
         let candidates_min = if entry.deadline_ms != 0 { 1 } else { self.len(database) };
-        self.suitable_string(database, entry).is_some()
-            && self.candidates(database) >= candidates_min
+        self.is_suitable(database, entry)
+            && (self.has_stored_forms() || self.candidates(database) >= candidates_min)
     }
 
-    /// A string that was changed in place is likely to be changed again.
-    fn suitable_string<'a>(&self, database: u8, entry: EntryRef<'a>) -> Option<StringRef<'a>> {
-        let ValueRef::String(string) = entry.value else { return None };
-        let is_suitable = LENGTHS.contains(&string.len())
-            && !string.is_growing()
+    fn is_suitable(&self, database: u8, entry: EntryRef<'_>) -> bool {
+        // A string that was changed in place is likely to be changed again.
+        self.plain_len(entry.value).is_some_and(|len| LENGTHS.contains(&len))
+            && !matches!(entry.value, ValueRef::String(it) if it.is_growing())
             && entry.key.len() <= RECORD_BYTES_MAX
-            && !self.is_lock(database, entry.key);
-        is_suitable.then_some(string)
+            && !self.is_lock(database, entry.key)
     }
 
-    /// Adds the selected strings in hash order, until `gathered` has reached a limit or the segment
+    /// The length of a string or of a hash's base, unless the level has no compressed form for it.
+    pub(in crate::engine) fn plain_len(&self, value: ValueRef<'_>) -> Option<usize> {
+        match value {
+            ValueRef::String(it) if it.len() <= FRAME_BYTES_MAX => Some(it.len()),
+            _ if !self.has_stored_forms() => None,
+            ValueRef::String(it) => (it.len() <= *LENGTHS.end()).then_some(it.len()),
+            ValueRef::Hash(hash) => hash.base_len(),
+            ValueRef::CompressedHash(hash) => Some(hash.0.len() + hash.0.patch().len()),
+            _ => None,
+        }
+    }
+
+    /// Adds the selected values in hash order, until `gathered` has reached a limit or the segment
     /// of `from` ends. Returns the hash at which to continue, and the work in slots.
     pub(crate) fn gather_strings(
         &self,
@@ -155,51 +203,70 @@ impl Keyspace {
                 && (takes_compressed || table.approximate_bytes(*at) >= *LENGTHS.start())
         }));
         positions.iter().for_each(|at| table.prefetch_record(*at));
-        let select = |entry| Some((self.selected(selection, entry)?, entry.key));
-        let selected = positions.iter().filter_map(|at| select(table.at(*at)));
-        let mut found = Vec::from_iter(selected.map(|(it, key)| (self.hash(key), key, it)));
+        let entries_found = positions.iter().map(|at| table.at(*at));
+        let selected = entries_found.filter(|it| self.is_selected(selection, *it));
+        let mut found = Vec::from_iter(selected.map(|it| (self.hash(it.key), it.key, it.value)));
         found.retain(|(hash, ..)| *hash >= from);
         found.sort_unstable_by_key(|(hash, ..)| *hash);
         let work = 1 + entries.len() + SLOTS_PER_RECORD * positions.len();
-        for (hash, key, string) in found {
+        gathered.block_len = self.block_len();
+        for (hash, key, value) in found {
             if gathered.has_reached(limits) {
                 return (Some(hash.max(from.saturating_add(1))), work);
             }
-            gathered.bytes += key.len() + string.len();
-            gathered.values.push((key.into(), string.to_value()));
+            let Some(mut plain) = plain_of(value) else { continue };
+            // A sample needs several values, however long they are.
+            if selection.takes_current && plain.len() > FRAME_BYTES_MAX {
+                let digits = &mut Digits::default();
+                plain = StringValue::from_bytes(plain.view().range(0..FRAME_BYTES_MAX, digits));
+            }
+            gathered.bytes += key.len() + plain.len();
+            let is_compressed = value.compressed().is_some();
+            gathered.values.push(Candidate { key: key.into(), plain, is_compressed });
         }
         (end, work)
     }
 
-    fn selected<'a>(&self, selection: Selection, entry: EntryRef<'a>) -> Option<StringRef<'a>> {
-        let (ValueRef::String(string), database) = (entry.value, selection.database) else {
-            return None;
-        };
-        let is_selected = match string.compressed() {
+    fn is_selected(&self, selection: Selection, entry: EntryRef<'_>) -> bool {
+        let database = selection.database;
+        match entry.value.compressed() {
+            Some(it) if it.is_patched() => true,
             Some(it) if it.slot() == self.dictionaries(database).current => selection.takes_current,
             Some(_) => selection.takes_previous,
-            None if selection.takes_protected => self.suitable_string(database, entry).is_some(),
+            None if selection.takes_protected => self.is_suitable(database, entry),
             None => self.is_compressible(database, entry),
-        };
-        is_selected.then_some(string)
+        }
     }
 
-    /// The string at a key, even if it has expired.
-    pub(in crate::engine) fn held_string(&self, database: u8, key: &[u8]) -> Option<StringRef<'_>> {
-        let entry = self.databases[database].table.find(self.hash(key), key)?;
-        if let ValueRef::String(string) = entry.value { Some(string) } else { None }
+    /// The value of a key, even if it has expired.
+    pub(in crate::engine) fn held_value(&self, database: u8, key: &[u8]) -> Option<ValueRef<'_>> {
+        Some(self.databases[database].table.find(self.hash(key), key)?.value)
     }
 
-    /// Stores a string as `frame`, if that decodes to its present bytes with the current
-    /// dictionary. Returns whether it did. Precondition: there is no undo log.
-    pub(in crate::engine) fn compress(&mut self, database: u8, key: &[u8], frame: &[u8]) -> bool {
+    /// Stores a value as `frames`, if they decode to its present bytes with the current dictionary.
+    /// Returns whether it did. Precondition: there is no undo log.
+    pub(in crate::engine) fn compress(&mut self, database: u8, key: &[u8], frames: &[u8]) -> bool {
         let encode = || {
-            let (string, dictionaries) =
-                (self.held_string(database, key)?, self.dictionaries(database));
+            let (value, dictionaries) =
+                (self.held_value(database, key)?, self.dictionaries(database));
+            self.plain_len(value).filter(|_| self.has_stored_forms() || is_one_frame(frames))?;
             let dictionary = (dictionaries.current, dictionaries.current()?);
-            let mut digits = Digits::default();
-            let plain = (!string.is_growing()).then(|| string.as_bytes(&mut digits))?;
-            Compressed::of_frame(frame, plain, dictionary)
+            let of_hash = |hash: &Hash| {
+                Compressed::of_frames(
+                    frames,
+                    (&hash.to_base()?, Some(hash.to_fields())),
+                    dictionary,
+                )
+            };
+            match value {
+                ValueRef::String(it) if !it.is_growing() => {
+                    let digits = &mut Digits::default();
+                    Compressed::of_frames(frames, (it.as_bytes(digits), None), dictionary)
+                }
+                ValueRef::Hash(hash) => of_hash(hash),
+                ValueRef::CompressedHash(hash) => of_hash(&hash.decode()),
+                _ => None,
+            }
         };
         let (Some(compressed), hash) = (encode(), self.hash(key)) else { return false };
         self.settle();
@@ -207,8 +274,7 @@ impl Keyspace {
         let home = &mut self.databases[database];
         let position = home.table.position(hash, key).expect("invariant: it was just read");
         let old = home.table.at(position).footprint();
-        let content = Content::Value(Value::String(compressed.into()));
-        home.table.set(&self.hasher, position, key, content);
+        home.table.set(&self.hasher, position, key, Content::Value(compressed.into()));
         let new = home.table.at(position).footprint();
         self.resize(database, old, new);
         true
@@ -299,8 +365,7 @@ impl Keyspace {
 
     /// The value with these stored bytes from a snapshot, unless they are invalid.
     pub(crate) fn restore_compressed(&self, database: u8, stored: &[u8]) -> Option<Value> {
-        let compressed = Compressed::of_stored(stored, &self.dictionaries(database).slots)?;
-        Some(Value::String(compressed.into()))
+        Compressed::of_stored(stored, &self.dictionaries(database).slots).map(Value::from)
     }
 
     /// It is 0 if no database has a dictionary, and nothing is behind.

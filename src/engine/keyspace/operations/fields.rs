@@ -82,6 +82,8 @@ impl Keyspace {
         position: Position,
         change: impl FnOnce(&mut K) -> T,
     ) -> Result<T, CommandError> {
+        let is_used = self.databases[database].table.dictionaries().are_used();
+        let compressed = if is_used { self.compressed_hash(database, position) } else { None };
         let value = self.change_at::<K>(database, hash, position, Notify::Yes)?;
         let old = value.first_deadline();
         let changed = change(value);
@@ -89,6 +91,8 @@ impl Keyspace {
         self.move_field_deadline(database, hash, old, new);
         if is_empty {
             self.remove_at(database, hash, position);
+        } else if let Some(compressed) = compressed {
+            self.patch_hash(database, position, compressed);
         }
         Ok(changed)
     }

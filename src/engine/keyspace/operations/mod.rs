@@ -3,6 +3,7 @@
 
 pub(super) mod adoption;
 pub(super) mod clients;
+pub(super) mod compressed_hashes;
 pub(super) mod compression;
 pub(super) mod databases;
 pub(super) mod expiry;

@@ -108,7 +108,8 @@ impl Keyspace {
         database: u8,
         key: &[u8],
     ) -> Result<Option<K::Ref<'_>>, CommandError> {
-        self.get(database, key).map(K::read).transpose()
+        let read = |value| K::read(value).or_else(|_| self.read_decoded::<K>(value));
+        self.get(database, key).map(read).transpose()
     }
 
     /// Sets whether lookups count as hits and misses. Returns the previous setting. A command that

@@ -21,7 +21,7 @@ use crate::base::hashing::SecretState;
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::deadline::StoredDeadline;
 use crate::engine::keyspace::removed_entries::{PACKED_BYTES_MAX, RemovedEntries};
-use crate::engine::keyspace::table::Position;
+use crate::engine::keyspace::table::{Position, RECORD_BYTES_MAX};
 use crate::engine::keyspace::{Change, Database, Entry, EntryRef, Keyspace, Place};
 use crate::engine::types::containers::undo_log::UndoLog;
 use crate::engine::types::value::{Value, ValueRef};
@@ -45,8 +45,8 @@ const REMOVED_KEY_BYTES: usize = 32;
 const REMOVALS_UNPACKED: usize = 256;
 const PACKED_KEY_BYTES: usize = 4;
 
-/// What a removed string takes in addition if it is compressed, since it cannot be packed. The
-/// rounding of its allocation is charged too.
+/// What a removed value takes in addition if it is compressed, unless it is packed. The rounding
+/// of its allocation is charged too.
 const COMPRESSED_KEY_BYTES: usize = 64;
 
 /// Bytes charged each time that a command changes a large value.
@@ -288,10 +288,13 @@ impl Keyspace {
         }
         let (undo, home) = (&mut self.undo, &mut self.databases[database]);
         let entry = home.table.at(position);
+        let is_compressed_hash = matches!(entry.value, ValueRef::CompressedHash(_));
         if change == Change::Made || entry.version() != self.version {
             // The key is copied into its step and into `spent`.
             let step = CHANGED_KEY_BYTES + 2 * entry.long_key_bytes();
-            let replaced = if change == Change::Whole { entry.footprint() } else { 0 };
+            let is_replaced =
+                change == Change::Whole || change == Change::InPlace && is_compressed_hash;
+            let replaced = if is_replaced { entry.footprint() } else { 0 };
             undo.charge.step_bytes += step;
             undo.charge.displaced_bytes += replaced;
             undo.charge.replaced_bytes += replaced;
@@ -314,7 +317,9 @@ impl Keyspace {
             return undo.copy(place, entry);
         }
         let deadline = entry.deadline();
-        if let (ValueRef::String(_), Change::Deadline) = (entry.value, change) {
+        if let (ValueRef::String(_) | ValueRef::CompressedHash(_), Change::Deadline) =
+            (entry.value, change)
+        {
             return undo.add_undo_log(place, deadline, UndoLog::default());
         }
         let (patch, object) = (undo.patch.take(), home.table.object_mut(position));
@@ -376,11 +381,15 @@ impl Keyspace {
         let entry = self.take_at(database, hash, position);
         let packs =
             self.undo.charge.removals >= REMOVALS_UNPACKED && entry.key.len() <= PACKED_BYTES_MAX;
+        let has_stored_forms = self.has_stored_forms();
         let undo = &mut self.undo;
         undo.charge.removals += 1;
         undo.charge.removal_bytes += if packs { PACKED_KEY_BYTES } else { REMOVED_KEY_BYTES };
-        if let Some(compressed) = entry.value.view().compressed() {
-            undo.charge.removal_bytes += COMPRESSED_KEY_BYTES + compressed.stored.len() / 4;
+        // A long value had an allocation of its own. Level 8 charges for all.
+        if let Some(len) = entry.value.view().compressed().map(|it| it.stored.len())
+            && (!packs && len <= RECORD_BYTES_MAX || !has_stored_forms)
+        {
+            undo.charge.removal_bytes += COMPRESSED_KEY_BYTES + len / 4;
         }
         let place = undo.place(database, &entry.key);
         match undo.spent(&place) {

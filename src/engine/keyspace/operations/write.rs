@@ -334,7 +334,9 @@ impl Keyspace {
         notify: Notify,
     ) -> Result<&mut K, CommandError> {
         let value = self.databases[database].table.value(position);
-        K::read(value)?;
+        if K::read(value).is_err() && !K::is_type_of(value) {
+            return Err(CommandError::WrongType);
+        }
         self.begin_change(database, hash, position, notify, Scope::of(value));
         K::of_mut(self.databases[database].table.value_mut(&self.hasher, position))
     }

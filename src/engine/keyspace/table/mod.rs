@@ -116,11 +116,11 @@ impl Content<'_> {
     /// made plain instead.
     #[inline(always)]
     fn adapt(&mut self, dictionaries: &Dictionaries) -> bool {
-        let Self::Value(Value::String(string)) = self else { return false };
-        let Some(compressed) = string.view().compressed() else { return false };
+        let Self::Value(value) = self else { return false };
+        let Some(compressed) = value.view().compressed() else { return false };
         let is_own = dictionaries.own(compressed);
         if !is_own {
-            string.decompress();
+            value.decompress();
         }
         is_own
     }
@@ -135,6 +135,7 @@ impl Content<'_> {
                 let stored = string.view().compressed().map(|it| it.stored);
                 Some(stored.unwrap_or_else(|| string.as_bytes(&mut digits)))
             }
+            Self::Value(Value::CompressedHash(hash)) => Some(hash.0.view().stored),
             Self::Value(_) => None,
         };
         let in_record = string.and_then(|string| Some((Shape::of_string(key, string)?, string)));
@@ -495,14 +496,14 @@ impl Table {
         self.at(position).with_value(value)
     }
 
-    /// An entry's value, unless it is a string inside its record.
+    /// An entry's value, unless it is inside its record.
     #[inline(always)]
     pub(crate) fn object_mut(&mut self, position: Position) -> Option<&mut Value> {
         let slot = self.slot(position);
         self.slabs.object_mut(slot.shape, slot.record)
     }
 
-    /// An entry's value. A string is first made plain, and moved out of its record.
+    /// An entry's value. It is first made plain, and moved out of its record.
     #[inline(always)]
     pub(crate) fn value_mut(&mut self, hasher: &Hasher, position: Position) -> &mut Value {
         if !self.slot(position).shape.has_object()
@@ -517,8 +518,9 @@ impl Table {
     fn make_object(&mut self, hasher: &Hasher, position: Position) {
         let Entry { key, mut value, .. } = self.take_entry(position);
         if let Value::String(string) = &mut value {
-            string.decompress();
+            string.decompress_for_change();
         }
+        value.decompress();
         let shape = Shape::of_object(&key);
         self.reshape(hasher, position, shape, (&key, &[]));
         self.slabs.replace_object(shape, self.slot(position).record, value);

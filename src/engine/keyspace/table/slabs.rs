@@ -4,7 +4,8 @@
 //! stored next to a record with the key alone. Records of about the same length form a class, and
 //! are packed into equal pages. Classes are four times as fine as the allocator's.
 //!
-//! A compressed string is placed by its stored length, and its record has a flag.
+//! A compressed string or hash is placed like a string of its stored bytes, and its record has a
+//! flag.
 //!
 //! A removed record leaves a hole, which the next record of its class fills. When a class has too
 //! many holes, its last records move into them and its last pages are freed. So the slabs do not
@@ -156,6 +157,11 @@ pub(super) fn footprint(key: &[u8], value: ValueRef<'_>) -> usize {
     {
         return GEOMETRY[size_of_record(len)].footprint.into();
     }
+    if let ValueRef::CompressedHash(hash) = value
+        && let Some(shape) = Shape::of_string(key, hash.0.stored)
+    {
+        return shape.footprint();
+    }
     let of_key = match Shape::of_string(key, &[]) {
         Some(shape) => shape.geometry().footprint.into(),
         None => size_of::<Vec<u8>>() + allocated(key.len()),
@@ -294,8 +300,7 @@ impl Slabs {
         // The bounds check doubles as the test of the flag, so plain strings pay nothing for it.
         let Some((key, string)) = rest.split_at_checked(header) else {
             let (key, stored) = split_compressed(header, rest);
-            let string = StringRef::from_compressed(self.dictionaries.view(stored));
-            return (key, ValueRef::String(string));
+            return (key, self.dictionaries.view(stored).into());
         };
         match self.object(shape, number) {
             Some(object) => (key, object.view()),
@@ -327,7 +332,7 @@ impl Slabs {
         shape.has_object().then(|| self.classes[shape.class()].object_mut(number))
     }
 
-    /// Whether a record holds a compressed string.
+    /// Whether a record holds a compressed value.
     #[inline(always)]
     pub(crate) fn is_flagged(&self, shape: Shape, number: u32) -> bool {
         self.dictionaries.are_used() && {
@@ -336,7 +341,7 @@ impl Slabs {
         }
     }
 
-    /// Declares the string of a record to be the stored form of a compressed one.
+    /// Declares the string of a record to be the stored form of a compressed value.
     #[cold]
     pub(crate) fn flag(&mut self, shape: Shape, number: u32) {
         self.toggle_flag(shape, number, 1);

@@ -1,5 +1,5 @@
-//! Combines each sample with each of its fixtures, in a compact and a large form. A string is
-//! also tried compressed.
+//! Combines each sample with each of its fixtures, in a compact and a large form. A string or
+//! hash is also tried compressed.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -15,7 +15,7 @@ pub(crate) struct Case<'a> {
     pub(crate) sample: &'a Sample,
     /// Holds the fixture. Copying it is much faster than running its commands again.
     template: &'a Engine,
-    /// All strings are compressed, after the setup.
+    /// All strings and hashes are compressed, after the setup.
     is_compressed: bool,
 }
 
@@ -61,7 +61,11 @@ pub(crate) fn check(is_wanted: fn(&Sample) -> bool, mut check: impl FnMut(&Case<
                 let template =
                     &*templates.entry((fixture, len)).or_insert_with(|| filled(fixture, len));
                 let value = template.keyspace.peek(0, b"k").map(|it| it.value);
-                let is_plain = matches!(value, Some(ValueRef::String(it)) if !it.is_growing());
+                let is_plain = match value {
+                    Some(ValueRef::String(it)) => !it.is_growing(),
+                    Some(ValueRef::Hash(it)) => it.base_len().is_some(),
+                    _ => false,
+                };
                 for is_compressed in [false].into_iter().chain(is_plain.then_some(true)) {
                     let case = Case { sample, template, is_compressed };
                     let Err(panic) = catch_unwind(AssertUnwindSafe(|| check(&case))) else {

@@ -10,7 +10,8 @@ use hashbrown::HashTable;
 use crate::engine::Engine;
 use crate::engine::command::batch::{Command, Commands};
 use crate::engine::command::{Flags, Reach, reach, spec};
-use crate::engine::handlers::compress::may_decompress;
+use crate::engine::handlers::compress::may_expand;
+use crate::engine::keyspace::Keyspace;
 use crate::engine::types::string::compression::LENGTHS;
 use crate::numbers::{Index, Millis};
 
@@ -32,6 +33,7 @@ pub(crate) struct PendingWrites {
     prune_at_len: usize,
     changes_something: Index,
     changes_anything: Index,
+    compresses: Index,
     /// After this entry, more clients may be blocked than are now.
     may_block: Index,
     /// The timestamp of the last entry, by which keys expire.
@@ -60,6 +62,9 @@ impl PendingWrites {
         for command in commands {
             // An unblocked client may write other keys, as BLMOVE does.
             let mut may_unblock = self.may_block > applied;
+            if keyspace.may_use_compression() {
+                growth = growth.saturating_add(self.expansion_of(keyspace, index, &command));
+            }
             let reach = reach(&command, |key| {
                 let hash = keyspace.hash(key);
                 self.keys.entry(hash, |it| it.0 == hash, |it| it.0).insert((hash, index));
@@ -75,11 +80,31 @@ impl PendingWrites {
                 self.may_block = index;
             }
             growth = growth.saturating_add(growth_of(&command));
-            if keyspace.may_use_compression() && may_decompress(spec(command.id)) {
-                growth = growth.saturating_add(2 * LENGTHS.end());
-            }
         }
         self.growth.push_back((index, growth));
+    }
+
+    /// How much the command may add by expanding compressed values.
+    #[cold]
+    fn expansion_of(&mut self, keyspace: &Keyspace, index: Index, command: &Command<'_>) -> usize {
+        let (spec, applied) = (spec(command.id), Index(keyspace.entry_index()));
+        if spec.name == "raft.compress" {
+            self.compresses = index;
+        }
+        let mut bytes = 0;
+        if may_expand(keyspace, spec) && keyspace.has_database(command.database) {
+            reach(command, |key| {
+                let hash = keyspace.hash(key);
+                let may_be_compressed = self.compresses > applied
+                    && self.keys.find(hash, |it| it.0 == hash && it.1 > applied).is_some();
+                let held = keyspace.held_value(command.database, key);
+                bytes += match held.filter(|it| it.compressed().is_some()) {
+                    _ if may_be_compressed => *LENGTHS.end(),
+                    value => value.map_or(0, |it| it.logical_bytes()),
+                };
+            });
+        }
+        2 * bytes
     }
 
     /// Whether the pending entries may change the result of any of these reads.

@@ -18,7 +18,7 @@ use crate::engine::types::value::ValueRef;
 use crate::sys::prefetch_all;
 
 /// The bits of the record encoding: the hash is a table, and at least one field expires.
-const TABLE: u8 = 1;
+pub(super) const TABLE: u8 = 1;
 const EXPIRING: u8 = 2;
 
 impl DataType for Hash {

@@ -12,6 +12,7 @@
 mod block;
 mod builder;
 pub(crate) mod commands;
+pub(crate) mod compressed;
 mod data_type;
 mod deadlines;
 mod expiry;

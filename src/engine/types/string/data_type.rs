@@ -38,8 +38,7 @@ impl DataType for StringValue {
 
     fn digest(string: StringRef<'_>, state: &mut impl Hasher) {
         if string.is_compressed() {
-            let plain = StringValue::from_bytes(string.as_bytes(&mut Digits::default()));
-            return Self::digest(plain.view(), state);
+            return Self::digest(StringRef::from_bytes(&string.to_vec()), state);
         }
         (string, string.encoding()).hash(state);
     }
@@ -148,7 +147,7 @@ impl DataType for StringValue {
                 defrag.boxed_with(bytes, || Vec::new().into());
             }
             Repr::Growing(bytes) => bytes.defragment(defrag),
-            Repr::Compressed(compressed) => defrag.slice(&mut compressed.stored),
+            Repr::Compressed(compressed) => compressed.defragment(defrag),
             Repr::Chunked(chunks) => return chunks.defragment(cursor, defrag),
         }
         true

@@ -5,8 +5,8 @@
 //! flight. One that is changed in place is copied on write while shared: as a whole up to 1 MiB,
 //! and otherwise by the chunk.
 //!
-//! A string may be compressed. Reading it decodes a copy, and changing it in place
-//! makes it plain.
+//! A string may be compressed. Reading it decodes the blocks that are read, and changing it in
+//! place makes it plain.
 //!
 //! The representation is observable only through [`StringValue::encoding`]. Two values with the
 //! same bytes are equal.
@@ -35,8 +35,6 @@ const INTEGER_LEN_MAX: usize = 20;
 
 /// Redis embeds strings up to this length in the object header, and calls that "embstr".
 const EMBSTR_LEN_MAX: usize = 44;
-
-const COMPRESSED_ENCODING: &str = "compressed";
 
 /// Up to this length, a string is copied if its buffer takes more memory than a copy would.
 const COPIED_LEN_MAX: usize = 512 << 10;
@@ -225,7 +223,7 @@ impl StringValue {
             Repr::Inline { .. } => "embstr",
             Repr::Heap(bytes) if bytes.len() <= EMBSTR_LEN_MAX => "embstr",
             Repr::Heap(_) | Repr::Shared(_) | Repr::Growing(_) | Repr::Chunked(_) => "raw",
-            Repr::Compressed(_) => COMPRESSED_ENCODING,
+            Repr::Compressed(_) => compression::ENCODING,
         }
     }
 
@@ -264,11 +262,34 @@ impl StringValue {
         }
     }
 
+    /// Lets a string that has arrived in pieces be compressed like one that was set at once.
+    pub(in crate::engine) fn end_growth(&mut self) {
+        if compression::LENGTHS.contains(&self.len()) {
+            *self = Self::from_shared(self.to_vec().into());
+        }
+    }
+
     /// Makes a compressed string plain.
     #[cold]
     pub(in crate::engine) fn decompress(&mut self) {
         if let Repr::Compressed(it) = &self.0 {
-            *self = Self::from_bytes(it.view().decode(&mut Vec::new()));
+            let plain = self.to_vec();
+            *self = match it.view().len() < SHARED_LEN_MIN {
+                true => Self::from_bytes(&plain),
+                false => Self::from_shared(plain.into()),
+            };
+        }
+    }
+
+    /// Like [`Self::decompress`], before a change in place. A long string goes straight into
+    /// chunks, or it would be in memory twice.
+    #[cold]
+    pub(in crate::engine) fn decompress_for_change(&mut self) {
+        match self.view().compressed().filter(|it| it.len() >= CHUNKED_LEN_MIN) {
+            Some(it) => {
+                *self = Self::from_ranges(it.len(), |range, out| out.extend(it.copy(range)))
+            }
+            None => self.decompress(),
         }
     }
 
@@ -371,6 +392,11 @@ impl<'a> StringRef<'a> {
     }
 
     pub fn to_vec(self) -> Vec<u8> {
+        if let Some(compressed) = self.compressed() {
+            let mut plain = Vec::new();
+            compressed.decode(&mut plain);
+            return plain;
+        }
         match self.chunks() {
             Some(chunks) => chunks.copy(0..chunks.len()),
             None => self.as_bytes(&mut Digits::default()).to_vec(),
@@ -419,7 +445,7 @@ impl<'a> StringRef<'a> {
             Borrowed::Bytes(bytes) if bytes.len() <= EMBSTR_LEN_MAX => "embstr",
             Borrowed::Bytes(_) => "raw",
             Borrowed::Value(value) => value.encoding(),
-            Borrowed::Compressed(_) => COMPRESSED_ENCODING,
+            Borrowed::Compressed(_) => compression::ENCODING,
         }
     }
 

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
 
+use super::compression::CompressedRef;
 use super::{Borrowed, CHUNKED_LEN_MIN, Chunks, Digits, Repr, StringRef, StringValue};
 use crate::base::shared_bytes::SharedBytes;
 use crate::engine::base::reply::Reply;
@@ -14,6 +15,15 @@ const HEAD_BYTES: usize = 64 << 10;
 
 fn clamp(range: Range<usize>, len: usize) -> Range<usize> {
     range.start.min(len)..range.end.min(len)
+}
+
+/// Keeps the iterator over a plain string small.
+#[cold]
+fn boxed_pieces(
+    string: CompressedRef<'_>,
+    range: Range<usize>,
+) -> Box<dyn Iterator<Item = Cow<'_, [u8]>> + '_> {
+    Box::new(string.pieces(range).map(Cow::Owned))
 }
 
 impl<'a> StringRef<'a> {
@@ -42,6 +52,10 @@ impl<'a> StringRef<'a> {
         if range.is_empty() {
             return &[];
         }
+        if let Some(compressed) = self.compressed() {
+            digits.1 = compressed.copy(range);
+            return &digits.1;
+        }
         let Some(chunks) = self.chunks() else { return &self.as_bytes(digits)[range] };
         digits.1 = match chunks.pieces(range.clone()).next().filter(|it| it.len() == range.len()) {
             Some(Cow::Borrowed(piece)) => return piece,
@@ -54,22 +68,25 @@ impl<'a> StringRef<'a> {
     /// The string, or else enough of it for a parser of short values to reject it.
     #[inline]
     pub(in crate::engine) fn head(self, digits: &'a mut Digits) -> &'a [u8] {
-        if self.chunks().is_some() {
+        if self.chunks().is_some() || self.is_compressed() {
             self.range(0..HEAD_BYTES, digits)
         } else {
             self.as_bytes(digits)
         }
     }
 
-    /// A range, as one piece unless the string is chunked.
+    /// A range, as one piece unless the string is chunked or compressed.
     pub(in crate::engine) fn pieces(
         self,
         range: Range<usize>,
         digits: &'a mut Digits,
     ) -> impl Iterator<Item = Cow<'a, [u8]>> {
         let (range, chunks) = (clamp(range, self.len()), self.chunks());
-        let whole = chunks.is_none().then(|| self.range(range.clone(), digits).into());
-        whole.into_iter().chain(chunks.map(|it| it.pieces(range)).into_iter().flatten())
+        let blocks = self.compressed().map(|it| boxed_pieces(it, range.clone()));
+        let is_whole = chunks.is_none() && blocks.is_none();
+        let whole = is_whole.then(|| self.range(range.clone(), digits).into());
+        let chunks = chunks.map(|it| it.pieces(range)).into_iter().flatten();
+        whole.into_iter().chain(chunks).chain(blocks.into_iter().flatten())
     }
 
     pub(in crate::engine) fn equals(self, mut other: &[u8]) -> bool {
@@ -144,8 +161,11 @@ impl Reply {
     #[inline(never)]
     pub(super) fn decoded_string(&mut self, around: (&[u8], &[u8]), value: StringRef<'_>) {
         let compressed = value.compressed().expect("invariant: it is compressed");
-        if self.admits(compressed.len()) {
-            compressed.read(|bytes| self.bulk_of_pieces(around, bytes.len(), [bytes].into_iter()));
+        let len = compressed.len();
+        if len > compressed.block_len() {
+            self.bulk_of_pieces(around, len, compressed.pieces(0..len));
+        } else if self.admits(len) {
+            compressed.read_whole(|bytes| self.bulk_of_pieces(around, len, [bytes].into_iter()));
         }
     }
 

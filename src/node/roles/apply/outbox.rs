@@ -223,6 +223,7 @@ impl Outbox {
         status.data_bytes_peak.store(data_bytes.max(status.data_bytes_peak.load(Relaxed)), Relaxed);
         status.is_freeing.store(keyspace.has_condemned(), Relaxed);
         status.denies_growth.store(keyspace.denies_growth(), Release);
+        status.has_compressed_values.store(keyspace.has_compressed_values(), Relaxed);
         status.shares_usage.store(keyspace.shares_usage(), Relaxed);
         self.shared.shards.bus.functions.store(machine.engine.scripts.libraries.digest(), Relaxed);
         status.footprint.store(keyspace.memory(), Relaxed);

@@ -31,6 +31,8 @@ pub(crate) struct Env {
     pub(crate) shared: Arc<Shared>,
     pub(crate) settings: Live,
     pub(crate) now: Now,
+    /// Decoding can then make a brief command slow.
+    pub(crate) has_compressed_values: bool,
     /// While no leader takes proposals: the time on Raft's clock for request timeouts.
     pub(crate) leaderless_ms: Option<Millis>,
     /// This role's users are up to date for the logins and requests that arrive before this time.

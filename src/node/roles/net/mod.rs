@@ -33,6 +33,7 @@ mod tests;
 mod upstream;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands;
@@ -132,6 +133,7 @@ impl NetRole {
             shared,
             settings,
             now,
+            has_compressed_values: false,
             leaderless_ms: None,
             current_until_ms: 0,
             holds_until_ms: Millis::MAX,
@@ -259,6 +261,7 @@ impl NetRole {
 
     pub(crate) fn set_now(&mut self, now: Now) {
         self.env.now = now;
+        self.env.has_compressed_values = self.env.shared.apply.has_compressed_values.load(Relaxed);
         self.env.current_until_ms = self.users.current_until_ms(&self.env);
         self.fan_out.credit.begin_pass();
         self.refresh_settings();

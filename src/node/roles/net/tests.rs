@@ -234,6 +234,24 @@ pub(super) fn submitted(fixture: &mut Fixture) -> Vec<Pending> {
     fixture.to_apply.try_iter().filter_map(pass).collect()
 }
 
+#[test]
+fn partial_reads_take_turns_while_values_are_compressed() {
+    for (line, is_compressed, is_sliced) in [
+        ("GETBIT k 1", true, true),
+        ("HGET k f", true, true),
+        ("HINCRBY k f 1", true, true),
+        ("GETBIT k 1", false, false),
+        ("GET k", true, false),
+        ("SET k v", true, false),
+    ] {
+        let mut fixture = Fixture::new();
+        fixture.role.env.shared.apply.has_compressed_values.store(is_compressed, Relaxed);
+        fixture.role.set_now(Now::default());
+        fixture.receive(format!("{line}\r\n").repeat(10).as_bytes());
+        assert_eq!(submitted(&mut fixture)[0].may_be_slow, is_sliced, "{line}");
+    }
+}
+
 fn large_writes(count: usize) -> Vec<u8> {
     format!("SET k {}\r\n", "v".repeat(40_000)).repeat(count).into_bytes()
 }

@@ -148,6 +148,7 @@ pub(crate) struct ApplyStatus {
     pub(crate) is_freeing: AtomicBool,
     /// Commands that may need more memory are refused.
     pub(crate) denies_growth: AtomicBool,
+    pub(crate) has_compressed_values: AtomicBool,
     /// The members share LRU/LFU data, because an eviction policy is set.
     pub(crate) shares_usage: AtomicBool,
     /// The data is a cache that takes writes even under memory pressure.
@@ -217,6 +218,7 @@ impl Default for ApplyStatus {
             defrag: DefragStatus::default(),
             is_freeing: AtomicBool::new(false),
             denies_growth: AtomicBool::new(false),
+            has_compressed_values: AtomicBool::new(false),
             shares_usage: AtomicBool::new(false),
             can_make_room: AtomicBool::new(false),
             write_room: AtomicUsize::new(usize::MAX),

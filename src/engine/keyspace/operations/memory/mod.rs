@@ -48,10 +48,14 @@ pub(in crate::engine) enum Scope {
 }
 
 impl Scope {
-    /// For a change that keeps the value's type. A string shares its record with its key.
+    /// For a change that keeps the value's type. A string or compressed hash shares its record with
+    /// its key.
     #[inline(always)]
     pub(crate) fn of(value: ValueRef<'_>) -> Self {
-        if matches!(value, ValueRef::String(_)) { Self::Entry } else { Self::Elements }
+        match value {
+            ValueRef::String(_) | ValueRef::CompressedHash(_) => Self::Entry,
+            _ => Self::Elements,
+        }
     }
 }
 

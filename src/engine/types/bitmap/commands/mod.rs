@@ -478,8 +478,11 @@ fn bitfield_ro(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 
 fn read_fields(context: &mut Context<'_>, key: &[u8], steps: &[Step]) -> Result {
     let value = context.keyspace.read::<StringValue>(context.database, key)?;
-    // Each step would decode it again.
-    let plain = value.filter(|it| it.is_compressed()).map(|it| StringValue::from_vec(it.to_vec()));
+    // Each step decodes its own block, which for many steps is more than the whole string.
+    let is_cheaper = |it: &StringRef<'_>| {
+        it.compressed().is_some_and(|it| steps.len() > it.len().div_ceil(it.block_len()))
+    };
+    let plain = value.filter(is_cheaper).map(|it| StringValue::from_vec(it.to_vec()));
     let value = plain.as_ref().map(StringValue::view).or(value);
     context.reply.array(steps.len());
     steps.iter().for_each(|step| context.reply.integer(value.map_or(0, |it| step.get(it))));

@@ -66,7 +66,7 @@ fn float(text: &[u8]) -> u64 {
 
 /// The increment is the last argument. For a hash, the field precedes it.
 pub(crate) fn floats(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
-    let of_old = match value(context, arguments[0]) {
+    let of_old = match value(context, arguments[0]).map(|it| context.keyspace.decoded(it)) {
         Some(ValueRef::String(string)) => float(string.head(&mut Digits::default())),
         Some(ValueRef::Hash(hash)) => hash.get(arguments[1]).map_or(0, float),
         _ => 0,

@@ -1,26 +1,44 @@
-//! The compressed form of a string, and its dictionary.
+//! The compressed form of a string or hash, and its dictionary.
 //!
-//! The *stored* bytes are a header, one zstd frame, and possibly padding. The header has the plain
-//! length, and says which of its table's dictionaries the frame needs. Every frame is decoded
-//! once before it is stored, so reads cannot fail.
+//! The *stored* bytes are a header, zstd frames, possibly padding, and for a hash its
+//! [patch](crate::engine::types::hash::compressed). The header has the plain length, and says which
+//! of its table's dictionaries the frames need. Every frame is decoded once before it is stored, so
+//! reads cannot fail.
+//!
+//! A string in one frame has the short header, whatever its length. With the [`EXTENDED`] one, each
+//! frame holds a *block* of [`BLOCK_BYTES`], so a partial read decodes only its part. Frames are
+//! found by their own headers: skipping all of them takes less time than decoding one.
 
 #[cfg(test)]
 pub(crate) mod tests;
 
 use std::hash::{Hash, Hasher};
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::engine::base::defrag::Defrag;
 use crate::engine::base::heap::allocated;
-use crate::engine::types::value::Value;
+use crate::engine::types::hash::compressed::{CompressedHash, CompressedHashRef};
+use crate::engine::types::value::{Value, ValueRef};
 use crate::sys::codec::{self, Decoder, Encoder};
 use crate::sys::decoded;
 
-/// The strings that the leader compresses. Shorter ones gain a few bytes, and longer ones would
-/// take the apply role a millisecond to decode.
-pub(crate) const LENGTHS: RangeInclusive<usize> = 128..=256 << 10;
+use super::StringRef;
+
+/// What OBJECT ENCODING returns.
+pub(in crate::engine) const ENCODING: &str = "compressed";
+
+/// The plain lengths that the leader compresses. Shorter values gain a few bytes, and longer ones
+/// would take the apply role more than a few milliseconds to decode.
+pub(crate) const LENGTHS: RangeInclusive<usize> = 128..=4 << 20;
+
+/// A block takes about 15 µs to decode. Larger ones would save only a few percent more.
+pub(crate) const BLOCK_BYTES: usize = 16 << 10;
+
+/// The longest string in one frame. Level 8 has stored all strings that way.
+pub(crate) const FRAME_BYTES_MAX: usize = 256 << 10;
 
 /// A value is padded to this fraction of its plain length, as a divisor. That bounds how much
 /// larger than the data a backup can be, and how much work it takes to read all of it.
@@ -32,12 +50,22 @@ const SAVED_SHARE_MIN: usize = 8;
 /// What a frame of incompressible bytes adds to them at most.
 const FRAME_OVERHEAD_BYTES: usize = 32;
 
+/// The short header, in little-endian order: the low bits of the length, [`EXTENDED`], the slot.
 const HEADER_BYTES: usize = 3;
+const LEN_BITS: u32 = 19;
 
 /// The dictionaries that a table can have. The slot is in the top bits of the header, reversed,
 /// since level 8 has only the highest.
 pub(in crate::engine) const SLOTS: usize = 16;
 const SLOT_SHIFT: u32 = 20;
+
+/// In the last byte of the short header: one more follows, with the rest of the length and the
+/// flags below. For a hash, the number of fields comes after that.
+const EXTENDED: u8 = 1 << (LEN_BITS % 8);
+const HIGH_LEN: u8 = 0x0f;
+const HASH: u8 = 0x10;
+const TABLE: u8 = 0x20;
+const PATCHED: u8 = 0x40;
 
 const DICTIONARY_BYTES_MAX: usize = 64 << 10;
 
@@ -93,32 +121,56 @@ impl Dictionary {
     }
 }
 
+/// What the header says about a hash.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::engine) struct Fields {
+    pub(crate) len: u8,
+    /// It has the `hashtable` encoding.
+    pub(crate) is_table: bool,
+}
+
+impl Fields {
+    fn flags(self) -> u8 {
+        HASH | if self.is_table { TABLE } else { 0 }
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(in crate::engine) struct Compressed {
-    pub(super) stored: Box<[u8]>,
+    stored: Box<[u8]>,
     dictionary: Arc<Dictionary>,
 }
 
 impl Compressed {
-    /// Returns `None` unless `frame` is exactly one frame, and decodes to `plain`.
-    pub(crate) fn of_frame(
-        frame: &[u8],
-        plain: &[u8],
+    /// Returns `None` unless `frames` decode to `plain`, which is the base of a hash if it has
+    /// `fields`.
+    pub(crate) fn of_frames(
+        frames: &[u8],
+        (plain, fields): (&[u8], Option<Fields>),
         (slot, dictionary): (usize, &Arc<Dictionary>),
     ) -> Option<Self> {
-        let (len, mut decoded) = (plain.len(), Vec::new());
-        let is_valid = (1..=*LENGTHS.end()).contains(&len)
-            && frame.len() <= len + FRAME_OVERHEAD_BYTES
-            && codec::frame_len(frame) == Some(frame.len())
-            && dictionary.decoder.decode(frame, len, &mut decoded)
-            && decoded == plain;
-        is_valid.then(|| {
-            let mut stored = vec![0; stored_len(frame.len(), len)];
-            stored[..HEADER_BYTES].copy_from_slice(&len.to_le_bytes()[..HEADER_BYTES]);
-            set_slot(&mut stored, slot);
-            stored[HEADER_BYTES..][..frame.len()].copy_from_slice(frame);
-            Self { stored: stored.into(), dictionary: Arc::clone(dictionary) }
-        })
+        let len = plain.len();
+        let is_short = fields.is_none() && is_one_frame(frames);
+        let count = if is_short { 1 } else { len.div_ceil(BLOCK_BYTES) };
+        if frames.len() > len + count * FRAME_OVERHEAD_BYTES {
+            return None;
+        }
+        let header = (len % (1 << LEN_BITS)).to_le_bytes();
+        let mut header = header[..HEADER_BYTES].to_vec();
+        set_slot(&mut header, slot);
+        if !is_short {
+            header[HEADER_BYTES - 1] |= EXTENDED;
+            header.push((len >> LEN_BITS) as u8 & HIGH_LEN | fields.map_or(0, Fields::flags));
+            header.extend(fields.map(|it| it.len));
+        }
+        let end = header.len() + frames.len();
+        let mut stored = vec![0; padded(end, len)];
+        stored[..header.len()].copy_from_slice(&header);
+        stored[header.len()..end].copy_from_slice(frames);
+        let view = CompressedRef { stored: &stored, dictionary };
+        let is_valid =
+            view.len() == len && view.check(|range, block| block == &plain[range]) == Some(end);
+        is_valid.then(|| Self { stored: stored.into(), dictionary: Arc::clone(dictionary) })
     }
 
     /// Validates the stored bytes of another node.
@@ -128,10 +180,15 @@ impl Compressed {
     ) -> Option<Self> {
         let dictionary = dictionaries.get(slot_of(stored.get(..HEADER_BYTES)?))?.as_ref()?;
         let view = CompressedRef { stored, dictionary };
-        let (len, frame_len) = (view.len(), codec::frame_len(&stored[HEADER_BYTES..])?);
-        let is_valid = (1..=*LENGTHS.end()).contains(&len)
-            && stored.len() == stored_len(frame_len, len)
-            && view.try_decode(&mut Vec::new());
+        let end = padded(view.check(|_, _| true)?, view.len());
+        let is_valid = (stored.len() == end || stored.len() > end && view.is_patched())
+            && match view.fields() {
+                Some(fields) => {
+                    view.flags() & !PATCHED == fields.flags()
+                        && CompressedHashRef(view).try_decode().is_some()
+                }
+                None => view.flags() == 0,
+            };
         is_valid.then(|| view.to_owned())
     }
 
@@ -139,6 +196,41 @@ impl Compressed {
     pub(crate) fn view(&self) -> CompressedRef<'_> {
         CompressedRef { stored: &self.stored, dictionary: &self.dictionary }
     }
+
+    pub(crate) fn defragment(&mut self, defrag: &mut Defrag<'_>) {
+        defrag.slice(&mut self.stored);
+    }
+}
+
+/// A hash without fields, which no key can hold.
+impl Default for Compressed {
+    fn default() -> Self {
+        let dictionary = Dictionary::new(b"").expect("invariant: it may be empty");
+        Self { stored: [0, 0, EXTENDED, HASH, 0].into(), dictionary: Arc::new(dictionary) }
+    }
+}
+
+impl From<Compressed> for Value {
+    fn from(compressed: Compressed) -> Self {
+        match compressed.view().fields() {
+            Some(_) => Self::CompressedHash(CompressedHash(Box::new(compressed))),
+            None => Self::String(compressed.into()),
+        }
+    }
+}
+
+impl<'a> From<CompressedRef<'a>> for ValueRef<'a> {
+    #[inline(always)]
+    fn from(compressed: CompressedRef<'a>) -> Self {
+        match compressed.fields() {
+            Some(_) => Self::CompressedHash(CompressedHashRef(compressed)),
+            None => Self::String(StringRef::from_compressed(compressed)),
+        }
+    }
+}
+
+pub(in crate::engine) fn is_one_frame(frames: &[u8]) -> bool {
+    codec::frame_len(frames) == Some(frames.len())
 }
 
 /// Precondition: `stored` has a header.
@@ -163,7 +255,7 @@ impl Value {
         let (mut stored, mut slots) = (stored.to_vec(), [const { None }; SLOTS]);
         set_slot(&mut stored, slot);
         slots[slot] = Some(Arc::clone(dictionary));
-        Some(Self::String(Compressed::of_stored(&stored, &slots)?.into()))
+        Compressed::of_stored(&stored, &slots).map(Self::from)
     }
 }
 
@@ -174,12 +266,32 @@ pub(in crate::engine) struct CompressedRef<'a> {
     pub(crate) dictionary: &'a Arc<Dictionary>,
 }
 
-impl CompressedRef<'_> {
-    /// The plain length.
+impl<'a> CompressedRef<'a> {
+    /// The byte after the short header, if the header has one.
+    #[inline(always)]
+    fn extension(self) -> Option<u8> {
+        let &[_, _, last, extension, ..] = self.stored else { return None };
+        (last & EXTENDED != 0).then_some(extension)
+    }
+
+    #[inline(always)]
+    fn flags(self) -> u8 {
+        self.extension().map_or(0, |it| it & !HIGH_LEN)
+    }
+
+    /// The length of the string, or of the hash's base.
     #[inline]
     pub(crate) fn len(self) -> usize {
         let &[low, middle, high, ..] = self.stored else { return 0 };
-        u32::from_le_bytes([low, middle, high, 0]) as usize % (1 << SLOT_SHIFT)
+        let low = u32::from_le_bytes([low, middle, high, 0]) as usize % (1 << LEN_BITS);
+        low | usize::from(self.extension().unwrap_or(0) & HIGH_LEN) << LEN_BITS
+    }
+
+    /// `None` for a string.
+    #[inline(always)]
+    pub(crate) fn fields(self) -> Option<Fields> {
+        let len = *self.stored.get(HEADER_BYTES + 1).filter(|_| self.flags() & HASH != 0)?;
+        Some(Fields { len, is_table: self.flags() & TABLE != 0 })
     }
 
     #[inline]
@@ -187,29 +299,106 @@ impl CompressedRef<'_> {
         slot_of(self.stored)
     }
 
+    /// The plain length of each frame but the last.
+    pub(crate) fn block_len(self) -> usize {
+        if self.extension().is_some() { BLOCK_BYTES } else { FRAME_BYTES_MAX }
+    }
+
+    fn header_len(self) -> usize {
+        HEADER_BYTES + usize::from(self.extension().is_some()) + self.fields().map_or(0, |_| 1)
+    }
+
+    /// Each frame with its range of the plain bytes. A damaged frame is empty.
+    fn blocks(self) -> impl Iterator<Item = (Range<usize>, &'a [u8])> {
+        let (mut rest, len, step) =
+            (&self.stored[self.header_len()..], self.len(), self.block_len());
+        (0..len).step_by(step).map(move |start| {
+            let frame = codec::frame_len(rest).and_then(|len| rest.split_off(..len));
+            (start..len.min(start + step), frame.unwrap_or_default())
+        })
+    }
+
+    fn frames_end(self) -> usize {
+        self.header_len() + self.blocks().map(|(_, frame)| frame.len()).sum::<usize>()
+    }
+
+    /// Decodes each block of untrusted bytes. Returns where the frames end, if all are accepted.
+    fn check(self, mut accepts: impl FnMut(Range<usize>, &[u8]) -> bool) -> Option<usize> {
+        let len_max = if self.extension().is_some() { *LENGTHS.end() } else { FRAME_BYTES_MAX };
+        let (len, mut block) = (self.len(), Vec::new());
+        let is_valid = (1..=len_max).contains(&len)
+            && len / RATIO_MAX <= self.stored.len()
+            && self.blocks().all(|(range, frame)| {
+                self.dictionary.decoder.decode(frame, range.len(), &mut block)
+                    && accepts(range, &block)
+            });
+        is_valid.then(|| self.frames_end())
+    }
+
+    /// Whether the hash has changed since it was compressed.
+    pub(crate) fn is_patched(self) -> bool {
+        self.flags() & PATCHED != 0
+    }
+
+    pub(crate) fn patch(self) -> &'a [u8] {
+        if self.is_patched() { &self.stored[padded(self.frames_end(), self.len())..] } else { &[] }
+    }
+
+    /// Precondition: it is a hash.
+    pub(crate) fn with_patch(self, fields: Fields, patch: &[u8]) -> Compressed {
+        let mut stored = [&self.stored[..self.stored.len() - self.patch().len()], patch].concat();
+        stored[HEADER_BYTES] = stored[HEADER_BYTES] & HIGH_LEN | fields.flags() | PATCHED;
+        stored[HEADER_BYTES + 1] = fields.len;
+        Compressed { stored: stored.into(), dictionary: Arc::clone(self.dictionary) }
+    }
+
+    fn decode_frames(self, frames: &[u8], len: usize, out: &mut Vec<u8>) {
+        let is_intact = self.dictionary.decoder.decode(frames, len, out);
+        assert!(is_intact, "invariant: a frame is decoded before it is stored");
+    }
+
     #[inline(never)]
     pub(crate) fn decode(self, out: &mut Vec<u8>) -> &[u8] {
-        assert!(self.try_decode(out), "invariant: a frame is decoded before it is stored");
+        self.decode_frames(&self.stored[self.header_len()..self.frames_end()], self.len(), out);
         out
     }
 
-    /// Like [`Self::decode`], for a client's read, which may soon be repeated.
+    /// Decodes a block for a client's read, which may soon be repeated.
     #[inline]
-    pub(crate) fn read(self, read: impl FnOnce(&[u8])) {
+    fn read_block<T>(self, frame: &[u8], len: usize, read: impl FnOnce(&[u8]) -> T) -> T {
         let decode = || {
             let mut plain = Vec::new();
-            self.decode(&mut plain);
+            self.decode_frames(frame, len, &mut plain);
             plain
         };
-        decoded::read((self.dictionary.id, self.stored), decode, read);
+        decoded::read((self.dictionary.id, frame), decode, read)
     }
 
-    fn try_decode(self, out: &mut Vec<u8>) -> bool {
-        let mut frame = &self.stored[HEADER_BYTES..];
-        if self.stored.len() <= self.len() / RATIO_MAX {
-            frame = &frame[..codec::frame_len(frame).unwrap_or(0)];
+    /// The part of a range in each of its blocks, which is decoded only when it is reached.
+    pub(crate) fn pieces(self, range: Range<usize>) -> impl Iterator<Item = Vec<u8>> {
+        let Range { start, end } = range;
+        let blocks = self.blocks().take_while(move |(block, _)| block.start.max(start) < end);
+        blocks.filter(move |(block, _)| start < block.end).map(move |(block, frame)| {
+            let part = start.saturating_sub(block.start)..end.min(block.end) - block.start;
+            self.read_block(frame, block.len(), |plain| plain[part].to_vec())
+        })
+    }
+
+    pub(crate) fn copy(self, range: Range<usize>) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(range.len());
+        self.pieces(range).for_each(|piece| bytes.extend_from_slice(&piece));
+        bytes
+    }
+
+    /// Like [`Self::decode`], for a client's read. `read` must not read compressed values.
+    #[inline]
+    pub(crate) fn read_whole<T>(self, read: impl FnOnce(&[u8]) -> T) -> T {
+        match self.blocks().next() {
+            Some((block, frame)) if block.end == self.len() => {
+                self.read_block(frame, block.len(), read)
+            }
+            _ => read(&self.copy(0..self.len())),
         }
-        self.dictionary.decoder.decode(frame, self.len(), out)
     }
 
     #[cold]
@@ -231,13 +420,30 @@ impl Hash for CompressedRef<'_> {
     }
 }
 
-fn stored_len(frame_len: usize, len: usize) -> usize {
-    (HEADER_BYTES + frame_len).max(len / RATIO_MAX)
+impl PartialEq for CompressedRef<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        (self.dictionary.id, self.stored) == (other.dictionary.id, other.stored)
+    }
 }
 
-/// The stored length of a string with a frame of this length, if it is worth compressing.
-pub(crate) fn worthwhile_len(frame_len: usize, len: usize) -> Option<usize> {
-    Some(stored_len(frame_len, len)).filter(|stored| *stored <= len - len / SAVED_SHARE_MIN)
+/// The stored length of a value whose frames end at `end`, without a patch.
+fn padded(end: usize, len: usize) -> usize {
+    end.max(len / RATIO_MAX)
+}
+
+/// About the stored length of a value with frames of this length, if it is worth compressing.
+pub(crate) fn worthwhile_len(frames_len: usize, len: usize) -> Option<usize> {
+    let stored = padded(HEADER_BYTES + frames_len, len);
+    (stored <= len - len / SAVED_SHARE_MIN).then_some(stored)
+}
+
+/// The frames of a value, one for each `block_len` bytes.
+pub(crate) fn encode(encoder: &mut Encoder, plain: &[u8], block_len: usize) -> Option<Vec<u8>> {
+    let mut frames = Vec::new();
+    for block in plain.chunks(block_len) {
+        frames.extend_from_slice(encoder.encode(block)?);
+    }
+    Some(frames)
 }
 
 /// A dictionary for values like these. It is empty if there are too few.
@@ -252,8 +458,8 @@ pub(crate) fn train(samples: &[&[u8]]) -> Vec<u8> {
 pub(crate) fn measure(dictionary: &[u8], samples: &[&[u8]]) -> Vec<usize> {
     let mut encoder = Encoder::new(dictionary);
     let mut stored = |sample: &[u8]| {
-        let frame = encoder.as_mut().filter(|_| LENGTHS.contains(&sample.len()))?.encode(sample)?;
-        worthwhile_len(frame.len(), sample.len())
+        let encoder = encoder.as_mut().filter(|_| LENGTHS.contains(&sample.len()))?;
+        worthwhile_len(encode(encoder, sample, BLOCK_BYTES)?.len(), sample.len())
     };
     samples.iter().map(|sample| stored(sample).unwrap_or(sample.len())).collect()
 }

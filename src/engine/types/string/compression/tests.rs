@@ -4,8 +4,8 @@ use super::*;
 use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol::Resp2;
+use crate::engine::keyspace::{EntryRef, digest_of, plain_of};
 use crate::engine::testing::run_words;
-use crate::engine::types::value::ValueRef;
 use crate::sys::counting::take_largest;
 
 /// About 300 bytes of JSON, which shrink well only with a dictionary.
@@ -31,25 +31,25 @@ pub(crate) fn frame_of(dictionary: &[u8], plain: &[u8]) -> Vec<u8> {
     Encoder::new(dictionary).unwrap().encode(plain).unwrap().to_vec()
 }
 
-/// Compresses every string of a database that was not changed in place, however short it is. If the
-/// database has no dictionary, it gets one. Returns how many it has compressed.
+/// Compresses every hash of a database, and every string that was not changed in place, however
+/// short they are. If the database has no dictionary, it gets one. Returns how many it has
+/// compressed.
 pub(crate) fn compress_all(engine: &mut Engine, database: u8) -> usize {
-    let strings = engine.keyspace.entries(database).filter_map(|entry| match entry.value {
-        ValueRef::String(string) => Some((entry.key.to_vec(), string.to_vec())),
-        _ => None,
-    });
-    let strings = Vec::from_iter(strings);
-    if engine.keyspace.dictionary(database).is_none() && !strings.is_empty() {
-        let samples = Vec::from_iter(strings.iter().take(1000).map(|(_, it)| &it[..]));
-        let dictionary = Dictionary::new(&train(&samples)).unwrap();
-        assert!(engine.keyspace.install_dictionary(database, dictionary));
+    let keyspace = &mut engine.keyspace;
+    let plain = |entry: EntryRef<'_>| Some((entry.key.to_vec(), plain_of(entry.value)?.to_vec()));
+    let values = Vec::from_iter(keyspace.entries(database).filter_map(plain));
+    if keyspace.dictionary(database).is_none() && !values.is_empty() {
+        let samples = values.iter().take(1000).map(|(_, it)| &it[..it.len().min(FRAME_BYTES_MAX)]);
+        let dictionary = Dictionary::new(&train(&Vec::from_iter(samples))).unwrap();
+        assert!(keyspace.install_dictionary(database, dictionary));
     }
-    let Some(dictionary) = engine.keyspace.dictionary(database).cloned() else { return 0 };
-    let mut encoder = Encoder::new(dictionary.bytes()).unwrap();
+    let Some(dictionary) = keyspace.dictionary(database).cloned() else { return 0 };
+    let (mut encoder, block_len) =
+        (Encoder::new(dictionary.bytes()).unwrap(), keyspace.block_len());
     let mut compress = |(key, plain): &(Vec<u8>, Vec<u8>)| {
-        engine.keyspace.compress(database, key, encoder.encode(plain).unwrap())
+        keyspace.compress(database, key, &encode(&mut encoder, plain, block_len).unwrap())
     };
-    strings.iter().filter(|it| compress(it)).count()
+    values.iter().filter(|it| compress(it)).count()
 }
 
 pub(crate) fn set(engine: &mut Engine, key: &str, value: &[u8]) {
@@ -66,7 +66,7 @@ fn a_damaged_frame_is_rejected_within_a_bounded_amount_of_memory() {
     let (bytes, plain) = (trained(), session(1000));
     let (dictionary, frame) =
         (Arc::new(Dictionary::new(&bytes).unwrap()), frame_of(&bytes, &plain));
-    let accepts = |frame: &[u8]| Compressed::of_frame(frame, &plain, (1, &dictionary));
+    let accepts = |frame: &[u8]| Compressed::of_frames(frame, (&plain, None), (1, &dictionary));
     let stored = accepts(&frame).unwrap().stored;
     assert!(stored.len() < plain.len() / 3);
     let slots = [None, Some(Arc::clone(&dictionary))];
@@ -104,7 +104,7 @@ fn a_damaged_dictionary_is_rejected_or_decodes_nothing_wrong() {
             rejected += 1;
             continue;
         };
-        let accepted = Compressed::of_frame(&frame, &plain, (0, &dictionary));
+        let accepted = Compressed::of_frames(&frame, (&plain, None), (0, &dictionary));
         accepted.inspect(|it| assert_eq!(it.view().decode(&mut vec![]), plain));
     }
     assert!(rejected > 0 && Dictionary::new(&bytes[..20]).is_none());
@@ -123,15 +123,64 @@ fn the_footprint_of_a_dictionary_covers_its_decoder() {
 #[test]
 fn a_value_is_stored_in_at_least_a_sixteenth_of_its_length() {
     let slots = [Some(Arc::new(Dictionary::new(b"").unwrap())), None];
-    for len in (1..700).chain([*LENGTHS.end()]) {
+    for len in (1..700).chain([FRAME_BYTES_MAX]) {
         let (plain, dictionary) = (vec![7; len], slots[0].as_ref().unwrap());
-        let stored =
-            Compressed::of_frame(&frame_of(b"", &plain), &plain, (0, dictionary)).unwrap().stored;
+        let stored = Compressed::of_frames(&frame_of(b"", &plain), (&plain, None), (0, dictionary))
+            .unwrap()
+            .stored;
         assert!(stored.len() >= len / 16);
         assert!(
             Compressed::of_stored(&stored, &slots).unwrap().view().decode(&mut vec![]) == plain
         );
     }
+}
+
+/// Two blocks and a part of a third, as a string and as a hash with a patch.
+fn extended_forms(dictionary: &Arc<Dictionary>) -> [Compressed; 2] {
+    let (plain, mut hash) = (noise(1, 40).repeat(900), crate::engine::types::hash::Hash::default());
+    hash.set_all(&[b"first", b"1", b"page", &plain, b"last", b"2"]);
+    let compress = |plain: &[u8], fields| {
+        let frames = encode(&mut Encoder::new(b"").unwrap(), plain, BLOCK_BYTES).unwrap();
+        Compressed::of_frames(&frames, (plain, fields), (0, dictionary)).unwrap()
+    };
+    let base = compress(&hash.to_base().unwrap(), Some(hash.to_fields()));
+    hash.remove(b"first");
+    hash.set(b"new", b"3");
+    [compress(&plain, None), *CompressedHashRef(base.view()).patched_to(&hash).unwrap().0]
+}
+
+#[test]
+fn damaged_blocks_and_patches_are_rejected_or_readable() {
+    let dictionary = Arc::new(Dictionary::new(b"").unwrap());
+    let mut slots = <[_; 2]>::default();
+    slots[0] = Some(Arc::clone(&dictionary));
+    for Compressed { stored, .. } in extended_forms(&dictionary) {
+        let digest = |stored: &[u8]| {
+            Compressed::of_stored(stored, &slots).map(|it| digest_of(&Value::from(it)))
+        };
+        assert!(digest(&stored).is_some() && digest(&[&stored[..], b"\0"].concat()).is_none());
+        // The rest is padding.
+        for at in (0..250).chain(stored.len() - 20..stored.len()) {
+            assert!(digest(&stored[..at]) != digest(&stored));
+            for bit in (0..8).filter(|bit| !(5..250).contains(&at) || at % 8 == *bit) {
+                let mut damaged = stored.clone();
+                damaged[at] ^= 1 << bit;
+                digest(&damaged);
+            }
+        }
+    }
+}
+
+#[test]
+fn frames_must_be_the_blocks_of_their_value() {
+    let (dictionary, plain) = (Arc::new(Dictionary::new(b"").unwrap()), noise(1, 1000).repeat(300));
+    let accepts = |len: usize, block_len| {
+        let frames = encode(&mut Encoder::new(b"").unwrap(), &plain[..len], block_len).unwrap();
+        Compressed::of_frames(&frames, (&plain[..len], None), (0, &dictionary)).is_some()
+    };
+    assert!(accepts(300_000, BLOCK_BYTES) && accepts(FRAME_BYTES_MAX, usize::MAX));
+    assert!(!accepts(300_000, usize::MAX) && !accepts(300_000, 2 * BLOCK_BYTES));
+    assert!(!accepts(1000, 500));
 }
 
 #[test]

@@ -7,7 +7,7 @@ use crate::engine::command::lookup;
 use crate::engine::keyspace::Gathered;
 use crate::engine::types::string::Digits;
 use crate::engine::types::string::compression::{
-    Dictionary, TRAINING_BYTES, measure, train, worthwhile_len,
+    Dictionary, TRAINING_BYTES, encode, measure, train, worthwhile_len,
 };
 use crate::sys::codec::Encoder;
 
@@ -77,12 +77,13 @@ impl Job {
     fn compress(&self, dictionary: &Dictionary) -> Option<Outcome> {
         let mut encoder = Encoder::new(dictionary.bytes())?;
         let (mut digits, mut frames, mut tried) = (Digits::default(), Vec::new(), Tried::default());
-        for (key, value) in &self.values.values {
-            let (frame, len) = (encoder.encode(value.as_bytes(&mut digits))?, value.len());
-            let stored_len = worthwhile_len(frame.len(), len);
+        for value in &self.values.values {
+            let (plain, len) = (value.plain.as_bytes(&mut digits), value.plain.len());
+            let encoded = encode(&mut encoder, plain, self.values.block_len)?;
+            let stored_len = worthwhile_len(encoded.len(), len);
             // The previous dictionary can be dropped only if all its values leave it.
-            if stored_len.is_some() || value.view().is_compressed() {
-                frames.push((key, frame.to_vec()));
+            if stored_len.is_some() || value.is_compressed {
+                frames.push((&value.key, encoded));
             }
             tried.values += 1;
             tried.bytes += len;
@@ -99,7 +100,7 @@ impl Job {
         let bytes = better.or_else(|| current.is_none().then(Vec::new))?;
         let (database, index) = (self.database.to_string(), index.to_string());
         let mut arguments = vec![b"DICTIONARY", database.as_bytes(), index.as_bytes(), &bytes];
-        arguments.extend(self.values.values.iter().take(NAMED_KEYS).map(|(key, _)| key.as_slice()));
+        arguments.extend(self.values.values.iter().take(NAMED_KEYS).map(|it| it.key.as_slice()));
         Some(command(&arguments))
     }
 
@@ -108,7 +109,7 @@ impl Job {
         if self.values.bytes < TRAINED_BYTES_MIN {
             return None;
         }
-        let plain = Vec::from_iter(self.values.values.iter().map(|(_, value)| value.to_vec()));
+        let plain = Vec::from_iter(self.values.values.iter().map(|it| it.plain.to_vec()));
         let plain = Vec::from_iter(plain.iter().map(Vec::as_slice));
         let (unseen, seen) = plain.split_at(plain.len() / 4);
         let trained = train(seen);

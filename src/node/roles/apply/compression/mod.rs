@@ -1,11 +1,11 @@
-//! Compresses the strings of a cache in the background (`compress-values`).
+//! Compresses the strings and hashes of a cache in the background (`compress-values`).
 //!
 //! Only the leader does. Its `sweep` copies a bounded batch of values, a worker thread runs the
 //! `job`, and a net role proposes the result. One job and one proposal are in flight at a time. If
 //! writes outpace that, the cache evicts as usual. Bulk loads and the writers of a store wait
 //! instead: the leader logs when it is behind, so that the gate of every net role can hold them.
 //!
-//! The sweep finds strings by their versions, so writes pay nothing. zstd's output differs between
+//! The sweep finds values by their versions, so writes pay nothing. zstd's output differs between
 //! versions, so the entry carries the frames, and only decoding has to be deterministic. Each node
 //! decodes a frame and compares it with the key's present value. That rejects stale and damaged
 //! frames alike, and means that no read can fail.

@@ -11,6 +11,7 @@ use crate::base::limits::BATCH_WRITTEN_BYTES_MAX;
 use crate::engine::Engine;
 use crate::engine::keyspace::{Gathered, Keyspace, Selection, digest_of};
 use crate::engine::types::string::compression::SAMPLE_BYTES;
+use crate::level::Feature;
 use crate::numbers::Millis;
 
 /// The plain bytes of a job. Each node takes a few milliseconds to check and store its frames.
@@ -206,9 +207,10 @@ impl Sweeper {
         {
             return;
         }
-        // The data was compressed before its keys became protected, or it would not have fitted.
+        // Level 8 would move protected values plain, so it takes them only if they do not fit
+        // otherwise: they were compressed before they became protected.
         let is_full = self.takes_protected || keyspace.memory() > node.capacity(keyspace);
-        let takes_protected = node.is_forced && is_full;
+        let takes_protected = engine.level().has(Feature::StoredForms) || node.is_forced && is_full;
         self.takes_protected = takes_protected;
         let is_due = |database: &u8| {
             (takes_protected || keyspace.candidates(*database) > 0)
@@ -218,7 +220,12 @@ impl Sweeper {
         if left.is_empty() {
             return;
         }
-        let rules = digest_of(&(engine.settings(), &engine.swaps, takes_protected));
+        let rules = digest_of(&(
+            engine.settings(),
+            &engine.swaps,
+            engine.level().number(),
+            takes_protected,
+        ));
         if mem::replace(&mut self.rules, rules) != rules {
             self.databases.iter_mut().for_each(|it| it.version_min = 0);
         }

@@ -5,7 +5,9 @@ use super::sweep::{Circumstances, Step, Sweeper};
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol::Resp2;
 use crate::engine::testing::{advance, apply, engine, flat, run_words_in, send, words};
+use crate::engine::types::string::compression::LENGTHS;
 use crate::engine::types::string::compression::tests::{noise, session};
+use crate::level::Level;
 
 struct Leader {
     engine: Engine,
@@ -63,7 +65,7 @@ impl Leader {
                 Step::Idle => return self.engine.keyspace.compression_stats().values,
                 Step::Scanned => {}
                 Step::Run(job) => {
-                    assert!(job.values.bytes <= 1300 << 10);
+                    assert!(job.values.bytes <= (1300 << 10) + LENGTHS.end());
                     self.trainings += usize::from(matches!(job.task, Task::Train { .. }));
                     let outcome = job.run();
                     self.tried += outcome.tried.values;
@@ -78,15 +80,16 @@ impl Leader {
 }
 
 #[test]
-fn a_sweep_starts_at_three_quarters_and_takes_each_evictable_string_once() {
+fn a_sweep_starts_at_three_quarters_and_takes_each_suitable_string_once() {
     let mut leader =
         Leader::new("maxmemory 3mb maxmemory-policy volatile-lru noeviction-databases 1");
+    leader.engine.set_level(Level::LOWEST);
     leader.write(0, "ttl", 5000, session);
     assert_eq!((leader.sweep(), leader.trainings, leader.was_behind), (0, 0, false));
     leader.write(0, "persistent", 1500, session);
     leader.write(1, "ttl", 1500, session);
     leader.write(0, "ttl-short", 100, |_| vec![b'x'; 127]);
-    leader.write(0, "ttl-long", 1, |_| vec![b'x'; (256 << 10) + 1]);
+    leader.write(1, "ttl-ballast", 1, |_| vec![b'x'; 256 << 10]);
     flat(&mut leader.engine, "APPEND ttl0 x");
     send(&mut leader.engine, 1, &words(&format!("LOCK lock {} 99999", "o".repeat(200))));
     assert_eq!((leader.sweep(), leader.tried, leader.was_behind), (4999, 4999, true));
@@ -97,6 +100,38 @@ fn a_sweep_starts_at_three_quarters_and_takes_each_evictable_string_once() {
     assert_eq!((leader.sweep(), leader.tried, leader.trainings), (6999, 6999, 1));
     flat(&mut leader.engine, "RAFT.SETTING SET maxmemory 2mb maxmemory-policy allkeys-lru");
     assert_eq!((leader.sweep(), leader.was_behind), (8499, false));
+
+    // The protected database follows at level 9, but never the lock.
+    leader.engine.set_level(Level::HIGHEST);
+    flat(&mut leader.engine, "RAFT.SETTING SET maxmemory-policy noeviction");
+    assert_eq!(leader.sweep(), 8499 + 1501);
+}
+
+#[test]
+fn a_sweep_takes_long_strings_and_hashes_from_level_nine_on() {
+    let mut leader = Leader::new("maxmemory 14mb maxmemory-policy allkeys-lru");
+    leader.engine.set_level(Level::LOWEST);
+    leader.write(0, "page", 1, |_| vec![b'x'; 200_000]);
+    leader.write(0, "long", 2, |_| vec![b'x'; *LENGTHS.end()]);
+    leader.write(0, "longer", 1, |_| vec![b'x'; LENGTHS.end() + 1]);
+    let (text, many) = (
+        String::from_iter(noise(0, 400).iter().map(u8::to_string)),
+        String::from_iter((0..128).map(|it| format!(" {it} v"))),
+    );
+    for key in ["job", "expiring", "wide", "short"] {
+        flat(&mut leader.engine, &format!("HSET {key} name mail data {text}"));
+    }
+    flat(&mut leader.engine, "HEXPIRE expiring 9999 FIELDS 1 name");
+    flat(&mut leader.engine, &format!("HSET wide{many}"));
+    flat(&mut leader.engine, "HDEL short data");
+    assert_eq!(leader.sweep(), 1);
+    leader.engine.set_level(Level::HIGHEST);
+    assert_eq!((leader.sweep(), leader.tried), (4, 4));
+
+    advance(&mut leader.engine, 1);
+    flat(&mut leader.engine, "RAFT.SETTING SET maxmemory 5mb");
+    flat(&mut leader.engine, "HDEL job name");
+    assert_eq!([(); 2].map(|()| (leader.sweep(), leader.tried)), [(4, 5); 2], "it drops the patch");
 }
 
 #[test]
@@ -143,6 +178,7 @@ fn new_kinds_of_values_get_new_dictionaries_and_old_ones_are_retired() {
 #[test]
 fn a_backup_of_compressed_data_is_compressed_even_if_it_is_protected_now() {
     let mut leader = Leader::new("maxmemory-policy noeviction");
+    leader.engine.set_level(Level::LOWEST);
     leader.write(0, "k", 3000, session);
     for (data_bytes_max, is_forced, count) in
         [(1 << 19, false, 0), (1 << 21, true, 0), (1 << 19, true, 3000)]

@@ -16,6 +16,7 @@ mod throttle;
 pub(super) mod wake;
 
 use crate::engine::command::{CommandSpec, Handler, NodeCommand, SessionCommand};
+use crate::engine::handlers::compress::may_decode_slowly;
 use crate::net::ring::Ring;
 use crate::node::commands;
 use crate::node::shared::session::{ReplyMode, Transaction, changes_users, is_never_queued};
@@ -178,7 +179,7 @@ impl Gate {
         if self.output.is_active(context.pass) && !self.is_script_read(client, request, env) {
             self.output.check(client, request, (context.pass, context.waits), env)?;
         }
-        if spec.may_be_slow()
+        if (spec.may_be_slow() || env.has_compressed_values && may_decode_slowly(spec, &argv[1..]))
             && let Some(action) = self.decide_slow(client, request, context.pass, env)?
         {
             return Ok(action);

@@ -172,16 +172,19 @@ fn keys_are_idle_after_an_hour_under_each_policy_that_records_reads() {
 #[test]
 fn compression_is_estimated_only_for_values_that_it_would_take() {
     let (mut engine, random) = (engine(), &mut Random::new(1));
-    check(&mut engine, "RAFT.SETTING SET maxmemory-policy volatile-lru", "+OK\r\n");
     for number in 0..100 {
         let (text, noise) =
             (name(&"<li>item %n</li>".repeat(60), random), name(&"%b".repeat(60), random));
-        for (prefix, value, ttl) in
-            [("text", &text, true), ("noise", &noise, true), ("kept", &text, false)]
+        for (command, prefix, value) in
+            [("SET", "text", &text), ("SET", "noise", &noise), ("RPUSH", "kept", &text)]
         {
             let key = format!("{prefix}:{number}");
-            let words = [b"SET", key.as_bytes(), value, b"EX", b"100"];
-            run_words_in(&mut engine, 0, Protocol::Resp2, &words[..if ttl { 5 } else { 3 }]);
+            run_words_in(
+                &mut engine,
+                0,
+                Protocol::Resp2,
+                &[command.as_bytes(), key.as_bytes(), value],
+            );
         }
     }
     let table = table(&engine);

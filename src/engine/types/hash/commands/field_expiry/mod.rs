@@ -356,7 +356,7 @@ fn hgetdel(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 fn read_and(context: &mut Context<'_>, key: &[u8], fields: &[&[u8]], touch: Touch) -> Result {
     if matches!(touch, Touch::Expire(it) if it.deadline.ms() <= it.clock_ms) {
         context.check_pop(key, fields.len(), |value| {
-            let ValueRef::Hash(hash) = value else { return None };
+            let ValueRef::Hash(hash) = context.keyspace.decoded(value) else { return None };
             Some((fields.len(), fields.iter().filter_map(|it| hash.get(it)).map(<[u8]>::len).sum()))
         })?;
     }

@@ -1,3 +1,5 @@
+mod forms;
+
 use crate::base::random::Random;
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol::Resp2;
@@ -15,7 +17,7 @@ use crate::sys::counting::heap_bytes;
 
 /// Its stored form is too long for a record, and its plain form long enough to be lent.
 fn page() -> Vec<u8> {
-    noise(1, 20_000).repeat(10)
+    noise(1, 2000).repeat(100)
 }
 
 /// Sessions, and a page with the key `page`.
@@ -141,7 +143,14 @@ fn commands_cannot_tell_the_forms_apart_and_a_rollback_keeps_them() {
 fn a_write_of_the_stored_length_is_not_mistaken_for_a_frame() {
     let mut engine = compressed();
     for (key, extra) in [("k1", 0), ("k2", 1), ("page", 0)] {
-        let len = engine.keyspace.held_string(0, key.as_bytes()).unwrap().stored_len();
+        let len = engine
+            .keyspace
+            .held_value(0, key.as_bytes())
+            .unwrap()
+            .compressed()
+            .unwrap()
+            .stored
+            .len();
         let value = "v".repeat(len - extra);
         set(&mut engine, key, value.as_bytes());
         assert_eq!(flat(&mut engine, &format!("GET {key}")), value);
@@ -255,11 +264,11 @@ fn the_account_matches_the_allocator() {
 
 #[test]
 fn a_request_pays_for_decoding_and_for_what_becomes_plain() {
-    let script = "EVAL \"for i = 1, 200 do redis.call('GETBIT', 'page', 0) end\" 0";
+    let script = "EVAL \"for i = 1, 1200 do redis.call('GETBIT', 'page', 0) end\" 0";
     for (mut engine, is_stopped) in [(filled(), false), (compressed(), true)] {
         flat(&mut engine, "RAFT.SETTING SET script-max-instructions 1000000");
         assert_eq!(flat(&mut engine, script).starts_with('-'), is_stopped);
-        let bitop = format!("BITOP OR x{}", " page".repeat(if is_stopped { 5000 } else { 1 }));
+        let bitop = format!("BITOP OR x{}", " page".repeat(if is_stopped { 20_000 } else { 1 }));
         assert_eq!(flat(&mut engine, &bitop).contains("work limit"), is_stopped);
         flat(&mut engine, &format!("RAFT.SETTING MEMORY {} 1", 128 << 20));
         assert_eq!(flat(&mut engine, "MOVE page 1").starts_with("-OOM"), is_stopped);
