@@ -180,6 +180,8 @@ fn slow_readers_of_their_first_large_transaction_do_not_pause_the_node() {
                 assert_eq!(other.call("SET k v"), Value::ok());
             }
             assert_ne!(other.call("LLEN runs"), Value::Integer(READERS as i64));
+            // A pause of this length would end in disconnects.
+            wait::rest(Duration::from_secs(4));
             drop(slow);
         });
         assert_eq!(other.call("LLEN runs"), Value::Integer(READERS as i64));

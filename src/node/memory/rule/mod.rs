@@ -18,6 +18,9 @@ use crate::engine::base::pools::{Pool, Pools};
 /// A socket takes this much at once, so a request or reply of this size needs no grant.
 pub(crate) const FREE_BYTES: usize = 16 << 10;
 
+/// A reply to a write of up to this size never makes anyone wait.
+pub(crate) const SMALL_REPLY_BYTES: usize = 4 << 10;
+
 /// A pool keeps this part of its size under any pressure, as a divisor, so that an operator can
 /// still connect and take a backup.
 pub(super) const KEPT_SHARE: usize = 8;

@@ -22,7 +22,7 @@ use crate::engine::state::script_log::ScriptDenial;
 use crate::engine::state::timing::Notable;
 use crate::engine::{Engine, Quota, Ran};
 use crate::net::ring::Connection;
-use crate::node::memory::rule::FREE_BYTES;
+use crate::node::memory::rule::{FREE_BYTES, SMALL_REPLY_BYTES};
 use crate::node::memory::{Ledger, gauge, unchecked_reply_bytes};
 use crate::node::shared::Shared;
 use crate::node::shared::clients::client_pressure::{Grant, SMALL_OUTPUT_BYTES};
@@ -32,9 +32,6 @@ use crate::numbers::{Millis, Stream};
 /// No further step adds to a buffer of this size. A large reply therefore has most of its buffer to
 /// itself, and does not keep the replies to other clients alive.
 const PART_BUFFER_BYTES: usize = 512 << 10;
-
-/// A step with fewer bytes of replies never makes anyone wait.
-const UNPACED_BYTES: usize = 4 << 10;
 
 /// The bound on the replies that are in flight without a grant, while there is no room.
 const UNGRANTED_BYTES_MAX: usize = 1 << 20;
@@ -203,7 +200,7 @@ impl<'a> Execution<'a> {
                 // The step has some of its replies, but must not count as answered.
                 self.segments.last_mut().expect("invariant: it was just added").steps -= 1;
             }
-            if bytes > UNPACED_BYTES {
+            if bytes > SMALL_REPLY_BYTES {
                 if !may_park(pending, steps.len()) {
                     forced_bytes += bytes;
                     self.segments.last_mut().expect("invariant: it was added").is_forced = true;

@@ -26,7 +26,7 @@ pub(crate) struct ClientPressure {
     /// What the first waiting client of each net role needs.
     pub(crate) claimed_bytes: Arc<AtomicUsize>,
     pub(crate) share_bytes: Arc<AtomicUsize>,
-    /// The output for which roles have paused, or hold writes.
+    /// The output for which roles have paused, or hold publishers.
     pub(crate) paused_bytes: Arc<AtomicUsize>,
     /// What clients hold and will free without a further grant, as of the last surveys.
     pub(crate) draining_bytes: Arc<AtomicUsize>,

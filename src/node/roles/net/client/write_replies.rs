@@ -1,9 +1,7 @@
 //! Predicts the size of the replies to a client's writes from its previous ones.
 
 use crate::base::limits::CLIENT_OUTPUT_SOFT_BYTES;
-
-/// A socket takes replies of this size at once, so they need no memory.
-pub(crate) const SMALL_BYTES: usize = 4 << 10;
+use crate::node::memory::rule::SMALL_REPLY_BYTES;
 
 /// The likely size of the reply to a write that returns data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +61,7 @@ impl WriteReplies {
     #[inline]
     pub(crate) fn end_round(&mut self) {
         if self.are_awaited() {
-            self.expected = match self.bytes > self.writes * SMALL_BYTES {
+            self.expected = match self.bytes > self.writes * SMALL_REPLY_BYTES {
                 true => Expected::Large(self.bytes / self.writes),
                 false => Expected::Small,
             };

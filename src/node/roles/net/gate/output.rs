@@ -8,21 +8,21 @@
 //! it got last time. That is reserved while the write is in flight, which spreads a burst over
 //! several passes. Those that take the most are held first, so that the others still have room:
 //!
-//! 1. Clients whose last replies were large. They wait for as long as the slow readers take.
+//! 1. Clients whose last replies were large.
 //! 2. New clients, whose replies may be of any size.
 //! 3. Clients whose last replies were small, publishers, and producers of large jobs.
 //!
-//! The last two may have nothing to do with the shortage. Their wait therefore counts as a pause of
-//! the node, and if that lasts, slow clients are disconnected.
+//! They wait for as long as the readers make progress, because a reply may hold a popped job. Only
+//! messages have no such guarantee: if publishers wait for long, slow subscribers are disconnected.
 
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::engine::command::{Categories, CommandSpec, Forward, spec};
 use crate::net::ring::Ring;
-use crate::node::memory::rule::{Decision, Demand, decide};
+use crate::node::memory::rule::{Decision, Demand, SMALL_REPLY_BYTES, decide};
 use crate::node::roles::net::client::verdict::{Request, Verdict};
 use crate::node::roles::net::client::waits::{Cause, Waits};
-use crate::node::roles::net::client::write_replies::{Expected, SMALL_BYTES};
+use crate::node::roles::net::client::write_replies::Expected;
 use crate::node::roles::net::client::{Client, Clients};
 use crate::node::roles::net::env::Env;
 use crate::node::roles::net::pass::Pass;
@@ -126,8 +126,8 @@ impl Output {
         self.demands = CAUSES.map(|cause| {
             let first = clients.get(waits.of(cause).front()?.connection)?;
             let total = match cause {
-                Cause::LargeReply => &pressure.claimed_bytes,
-                _ => &pressure.paused_bytes,
+                Cause::Subscribers => &pressure.paused_bytes,
+                _ => &pressure.claimed_bytes,
             };
             // The writes in flight are answered whatever other clients do.
             Some(Queued::new((), lacking(cause, first, (pass, 0), env)?, total))
@@ -212,7 +212,7 @@ impl Effects {
         let mut add = |it: &CommandSpec, bytes: usize| {
             effects.gives_data |= it.gives_data();
             effects.publishes |= it.forward == Forward::Message;
-            effects.feeds |= bytes > SMALL_BYTES
+            effects.feeds |= bytes > SMALL_REPLY_BYTES
                 && it.is_write()
                 && it.categories().intersects(QUEUES)
                 && env.shared.clients.counters.blocked.load(Relaxed)

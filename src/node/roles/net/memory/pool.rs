@@ -324,7 +324,8 @@ impl ClientMemory<'_> {
             }
             slow += if conduct >= Conduct::Slow && bytes > FREE_BYTES { bytes } else { 0 };
             let transfer_ms = client.transfer_ms(env.now.monotonic_ms);
-            holders.push(Holder { connection, size, bytes, conduct, transfer_ms });
+            let has_results = client.window.writes.unread_bytes(ring.sent_bytes(connection)) > 0;
+            holders.push(Holder { connection, size, bytes, conduct, transfer_ms, has_results });
         }
         let before = pool.displacing.as_ref().map_or(0, Queued::bytes);
         // Several clients may share a buffer.
@@ -349,10 +350,10 @@ impl ClientMemory<'_> {
         let small_sum = (limit / 2).min(env.shared.memory_usage(0).backlog_min() / 2) / nets;
         let mut is_purged = false;
         loop {
-            let [any, slow, stalled] =
-                [Conduct::Fast, Conduct::Slow, Conduct::Stalled].map(|least| {
-                    largest(&holders, small_sum, |it| (it.conduct >= least).then_some(it.bytes))
-                });
+            let [any, stalled] = [Conduct::Fast, Conduct::Stalled].map(|least| {
+                largest(&holders, small_sum, |it| (it.conduct >= least).then_some(it.bytes))
+            });
+            let slow = largest_slow(&holders, small_sum);
             let worst = stalled.map(|_| Conduct::Stalled).or(slow.map(|_| Conduct::Slow));
             let remedy = self.remedy(added, worst.unwrap_or(Conduct::Fast));
             let remedy = remedy.filter(|it| *it >= Remedy::Stalled && any.is_some());
@@ -406,6 +407,8 @@ struct Holder {
     bytes: usize,
     conduct: Conduct,
     transfer_ms: Millis,
+    /// It has yet to read large replies to writes, which it could not ask for again.
+    has_results: bool,
 }
 
 impl Holder {
@@ -460,6 +463,14 @@ fn largest(
     (bytes > SMALL_CLIENT_BYTES || sum() > small_sum).then_some(at)
 }
 
+/// Those that would lose the results of writes go last.
+fn largest_slow(holders: &[Holder], small_sum: usize) -> Option<usize> {
+    [false, true].into_iter().find_map(|takes_results| {
+        let is_taken = |it: &Holder| it.conduct >= Conduct::Slow && it.has_results <= takes_results;
+        largest(holders, small_sum, |it| is_taken(it).then_some(it.bytes))
+    })
+}
+
 fn most_burdensome(holders: &[Holder]) -> Option<usize> {
     let rank = |it: &Holder| (it.bytes > SMALL_CLIENT_BYTES, it.burden());
     (0..holders.len()).max_by_key(|at| rank(&holders[*at]))
@@ -500,4 +511,16 @@ fn disconnect(ring: &mut Ring, client: &mut Client, bytes: usize, cause: &str, e
         env.shared.clients.counters.evicted.fetch_add(1, Relaxed);
     }
     client.disconnect(ring);
+}
+
+#[test]
+fn a_slow_subscriber_goes_before_a_larger_worker() {
+    use Conduct::{Fast, Slow};
+    let holders = [(9, Fast, false), (8, Slow, true), (2, Slow, false), (1, Slow, false)].map(
+        |(megabytes, conduct, has_results)| {
+            let (connection, bytes) = (Connection::from_bits(0), megabytes << 20);
+            Holder { connection, size: bytes, bytes, conduct, transfer_ms: 0, has_results }
+        },
+    );
+    assert_eq!([4, 2, 1].map(|len| largest_slow(&holders[..len], 0)), [Some(2), Some(1), None]);
 }

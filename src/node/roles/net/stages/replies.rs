@@ -9,11 +9,11 @@ use crate::engine::state::blocked::{Served, WaitEnd};
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands::{self, Wait};
 use crate::node::memory::Bound;
+use crate::node::memory::rule::SMALL_REPLY_BYTES;
 use crate::node::roles::net::NetRole;
 use crate::node::roles::net::client::pipeline::Room;
 use crate::node::roles::net::client::verdict::{Refusal, Request};
 use crate::node::roles::net::client::waits::{Cause, Hold, Recheck};
-use crate::node::roles::net::client::write_replies::SMALL_BYTES;
 use crate::node::roles::net::client::{Client, Closing, pipeline, redirects, time_slice};
 use crate::node::roles::net::features::{blocked, command_stats, pubsub, replicas, tracking};
 use crate::node::roles::net::forwarding::{hosting, remote};
@@ -363,7 +363,7 @@ impl NetRole {
                 let is_recalled = client.remote.is_some_and(|it| it.version.is_none())
                     && blocked::is_cancelled(&reply);
                 let reply = if is_recalled { remote::refuse_round(&mut client) } else { &reply };
-                if reply.len() > SMALL_BYTES {
+                if reply.len() > SMALL_REPLY_BYTES {
                     self.gate.output.count_reply(ring, &mut client, reply.len(), &self.env);
                 }
                 client.window.writes.end_round();
