@@ -38,7 +38,9 @@ pub(crate) enum Bound {
     Pool(Pool),
     /// This size of the process.
     Process(u64),
-    /// The most that is safe. The caller fails otherwise, so purges have no rate limit.
+    /// The same for a caller that fails otherwise, so purges have no rate limit.
+    Hard(u64),
+    /// A hard bound at the most that is safe.
     Limit,
 }
 
@@ -48,14 +50,16 @@ impl Ledger {
     pub(crate) fn make_room(&self, bytes: usize, bound: Bound) -> bool {
         let threshold = match bound {
             Bound::Pool(pool) => return holds_after_purge(|| bytes <= self.room(pool)),
-            Bound::Process(threshold) => threshold,
-            Bound::Limit => self.pools().disconnect_above(),
+            Bound::Process(threshold) | Bound::Hard(threshold) => threshold,
+            Bound::Limit => {
+                return self.make_room(bytes, Bound::Hard(self.pools().disconnect_above()));
+            }
         };
         self.free_unplanned(bytes);
         let fits = || self.in_use().saturating_add(bytes as u64) <= threshold;
         let missing = if holds_after_purge(fits) { 0 } else { bytes };
         self.kept_snapshot.give_way(self, Expendable::ConfiguredSnapshot, missing);
-        if bound == Bound::Limit && !fits() {
+        if matches!(bound, Bound::Hard(_)) && !fits() {
             gauge::purge_and_measure();
         }
         fits()

@@ -121,12 +121,6 @@ pub(crate) fn purge() -> bool {
     is_due
 }
 
-/// Whether the process uses more than `bytes` even without its freed memory. Unlike [`purge`], this
-/// has no rate limit, so it is for callers that give up if so.
-pub(crate) fn exceeds(bytes: u64) -> bool {
-    in_use() > bytes && purge_and_measure() > bytes
-}
-
 #[test]
 fn pages_of_any_size_are_counted() {
     for page_bytes in [4 << 10, 16 << 10, 64 << 10] {

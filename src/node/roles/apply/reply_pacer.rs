@@ -15,9 +15,9 @@ use std::time::{Duration, Instant};
 
 use crate::engine::base::pools::Pool;
 use crate::engine::base::reply::ReplyBound;
-use crate::node::memory::gauge;
 use crate::node::memory::rule::timers::{SLOW_MS, STALL_MS};
 use crate::node::memory::rule::{Decision, Demand, decide};
+use crate::node::memory::{Bound, gauge};
 use crate::node::shared::Shared;
 use crate::node::shared::clients::client_pressure::SMALL_OUTPUT_BYTES;
 use crate::node::shared::mail::Queued;
@@ -75,30 +75,23 @@ impl ReplyPacer {
 }
 
 fn has_room(bytes: usize) -> bool {
-    let in_core = |core: &mut Overseer| {
-        let usable = core.shared.ledger.pools().disconnect_above().saturating_sub(bytes as u64);
-        gauge::measure() <= usable || !gauge::exceeds(usable)
-    };
-    with_overseer(in_core).unwrap_or(true)
+    gauge::measure();
+    with_overseer(|core| core.shared.ledger.make_room(bytes, Bound::Limit)).unwrap_or(true)
 }
 
 /// Whether a reply may allocate `bytes`, if necessary after the earlier ones have been sent.
 fn make_room(bytes: usize) -> bool {
-    let in_core = |core: &mut Overseer| {
-        let usable = core.shared.ledger.pools().disconnect_above().saturating_sub(bytes as u64);
-        if gauge::measure() <= usable {
-            return true;
-        }
-        gauge::purge();
-        pause(core, bytes, |Shared { net, .. }| {
-            let wanted = gauge::in_use().saturating_sub(usable) as usize;
-            let output = net.pressure.output_bytes();
-            // Buffers can be twice as large as their content.
-            output < SMALL_OUTPUT_BYTES || !(1..=2 * output).contains(&wanted)
-        });
-        !gauge::exceeds(usable)
+    let is_over = |Shared { net, ledger, .. }: &Shared| {
+        let used = gauge::in_use().saturating_add(bytes as u64);
+        let wanted = used.saturating_sub(ledger.pools().disconnect_above()) as usize;
+        let output = net.pressure.output_bytes();
+        // Buffers can be twice as large as their content.
+        output < SMALL_OUTPUT_BYTES || !(1..=2 * output).contains(&wanted)
     };
-    with_overseer(in_core).unwrap_or(true)
+    has_room(bytes) || {
+        with_overseer(|core| pause(core, bytes, is_over));
+        has_room(bytes)
+    }
 }
 
 /// Waits for the memory for `bytes`. The net roles disconnect slow clients before the timeout.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use crate::engine::base::pools::{Pool, Pools};
-use crate::node::memory::{Charge, Ledger, gauge};
+use crate::node::memory::{Bound, Charge, Ledger, gauge};
 use crate::node::shared::mail::SnapshotProgress;
 use crate::node::shared::status::SnapshotLoad;
 use crate::raft::types::Payload;
@@ -25,6 +25,7 @@ pub(super) enum SnapshotLoader {
 
 pub(super) struct Reading {
     reader: Reader,
+    ledger: Arc<Ledger>,
     pools: Pools,
     charge: Charge,
     started: Instant,
@@ -45,9 +46,9 @@ struct Overflow {
 impl SnapshotLoader {
     pub(crate) fn begin(&mut self, transfer: u64, ledger: &Arc<Ledger>) {
         let (pools, charge) = (ledger.pools(), ledger.charge(Pool::Replication));
-        let (reader, started) = (Reader::default(), Instant::now());
+        let (reader, started, ledger) = (Reader::default(), Instant::now(), Arc::clone(ledger));
         let reading =
-            Reading { reader, pools, charge, started, chunks: 0, bytes: 0, overflow: None };
+            Reading { reader, ledger, pools, charge, started, chunks: 0, bytes: 0, overflow: None };
         *self = Self::Reading(transfer, Box::new(reading));
     }
 
@@ -97,7 +98,9 @@ impl SnapshotLoader {
 
 impl Reading {
     fn read(&mut self, chunk: &[u8]) -> Result<ReadProgress, SnapshotError> {
-        if self.overflow.is_none() && gauge::exceeds(self.pools.load_below()) {
+        if self.overflow.is_none()
+            && !self.ledger.make_room(0, Bound::Hard(self.pools.load_below()))
+        {
             self.stop_loading();
         }
         self.chunks += 1;

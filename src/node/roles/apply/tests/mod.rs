@@ -3,6 +3,7 @@ use std::sync::atomic::Ordering;
 use super::pace::Pace;
 use crate::config::Settings;
 use crate::engine::Engine;
+use crate::engine::base::pools::Pools;
 use crate::engine::base::reply::Protocol;
 use crate::engine::command::batch::Batch;
 use crate::engine::command::{CommandId, lookup};
@@ -43,7 +44,7 @@ fn id(name: &str) -> CommandId {
 impl Bench {
     fn new() -> Self {
         // Under this pressure, the replication pool has 36 MB.
-        Self::with_ledger(Ledger::with_gauge(3 << 30, || 3 << 30))
+        Self::with_ledger(Ledger::with_gauge(3 << 30, || Pools::of(3 << 30).load_below()))
     }
 
     fn with_ledger(ledger: Arc<Ledger>) -> Self {
