@@ -98,7 +98,8 @@ pub(crate) enum Feature {
     /// the date of the source's backups.
     ClockSteps,
     /// A cache makes room for any write that exceeds its budget, and runs it again. A read that
-    /// exceeds its budget stops a script that may write, so that the script can run again too.
+    /// exceeds its budget stops a script that may write, or a cache's transaction, so that these
+    /// can run again too. Forced evictions take very large keys last.
     Retries,
     /// Budgets charge a command for what it allocates or keeps, whatever the size of its keys.
     /// SUNION does not copy its largest set, and lists that first.

@@ -1,6 +1,7 @@
 //! Random sampling, scanning and events, shared by the hash and set commands.
 
-use indexmap::IndexSet;
+use std::collections::HashSet;
+
 use smallvec::SmallVec;
 
 use super::Context;
@@ -61,20 +62,21 @@ impl Picks {
             Self::Repeated(count) => (count, None),
             Self::Distinct(count) => (count.min(len), Some(draw_distinct(random, count, len))),
         };
-        (0..count).map(move |at| distinct.as_ref().map_or_else(|| random.below(len), |all| all[at]))
+        (0..count).map(move |at| {
+            distinct.as_ref().map_or_else(|| random.below(len), |all| all[at] as usize)
+        })
     }
 }
 
-fn draw_distinct(random: &mut Random, count: usize, len: usize) -> Vec<usize> {
+/// No budget covers this list, so it is kept about as small as the shortest reply.
+fn draw_distinct(random: &mut Random, count: usize, len: usize) -> Vec<u32> {
     // Rejection sampling is cheap while at least two thirds of the elements remain.
     if count < len / 3 {
-        let mut picks = IndexSet::with_capacity_and_hasher(count, SecretState);
-        while picks.len() < count {
-            picks.insert(random.below(len));
-        }
-        return picks.into_iter().collect();
+        let mut seen = HashSet::with_capacity_and_hasher(count, SecretState);
+        let picks = std::iter::repeat_with(|| random.below(len) as u32);
+        return picks.filter(|it| seen.insert(*it)).take(count).collect();
     }
-    let mut indices: Vec<usize> = (0..len).collect();
+    let mut indices: Vec<u32> = (0..len as u32).collect();
     if count < len {
         for position in 0..count {
             indices.swap(position, position + random.below(len - position));

@@ -55,7 +55,6 @@ pub(crate) use operations::databases::DefragCursor;
 pub(crate) use operations::flushed::{FlushFacts, FlushedReader, FlushedTable, ReleasedTable};
 pub(super) use operations::journal::{Change, Journal, Note, Removed};
 use operations::memory::Account;
-pub(crate) use operations::memory::IsSpared;
 pub(super) use operations::prefetch::Hint;
 pub(crate) use operations::prefetch::WARM_RUN;
 pub(crate) use operations::scan::{SHORT_CURSOR_BASE, digest_of};

@@ -36,10 +36,10 @@ impl Engine {
 
     #[cold]
     fn evict_overshoot(&mut self) {
-        let (allowed, clients) =
-            (self.allowed_bytes(), (&mut self.subscribers, &mut self.tracking));
+        let goal = (self.allowed_bytes(), self.level());
+        let clients = (&mut self.subscribers, &mut self.tracking);
         self.local.stats.forced_evictions +=
-            evict(&mut self.replicated.keyspace, clients, allowed, &|_, _| false);
+            evict(&mut self.replicated.keyspace, clients, goal, |_| false);
         if self.replicated.keyspace.has_ready() {
             // No blocking command uses random numbers.
             self.unblock_ready(self.replicated.keyspace.clock_ms(), &mut Random::new(0));

@@ -13,12 +13,12 @@ use crate::engine::command::{
 use crate::engine::export::effects::{self, Cause};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::Incident;
-use crate::engine::keyspace::{IsSpared, Keyspace, SessionId};
+use crate::engine::keyspace::{Keyspace, SessionId};
 use crate::engine::state::acl::{Acl, CallSite, Denied};
 use crate::engine::state::notifications::publish_events;
 use crate::engine::state::pubsub::Subscribers;
 use crate::engine::state::tracking::Tracking;
-use crate::level::Feature;
+use crate::level::{Feature, Level};
 
 /// Propagates the last command's changes: effects for Redis replicas, keyspace notifications, and
 /// invalidations for tracking clients.
@@ -33,20 +33,28 @@ pub(in crate::engine) fn propagate(
     tracking.invalidate(keyspace.take_changes());
 }
 
+/// A key with this share of the cache, as a divisor, is evicted last. It may be the very key that
+/// the room is for.
+const LARGE_KEY_SHARE: usize = 64;
+
 /// Evicts keys without the leader until the data is within `bytes_max`, and propagates that.
-/// Returns their number.
+/// Returns their number. `is_spared` takes the hash of a key.
 #[cold]
 pub(in crate::engine) fn evict(
     keyspace: &mut Keyspace,
     (subscribers, tracking): (&mut Subscribers, &mut Tracking),
-    bytes_max: usize,
-    is_spared: IsSpared<'_>,
+    (bytes_max, level): (usize, Level),
+    is_spared: impl Fn(u64) -> bool,
 ) -> u64 {
     let (outer, mut total) = (tracking.begin_for_node(), 0);
-    while let count @ 1.. = keyspace.force_evictions(bytes_max, is_spared) {
-        total += count as u64;
-        if keyspace.has_news() {
-            propagate(keyspace, subscribers, tracking);
+    let bound = keyspace.bound().filter(|_| level.has(Feature::Retries));
+    for size_max in bound.map(|it| it / LARGE_KEY_SHARE).into_iter().chain([usize::MAX]) {
+        let is_spared = |hash, size| size > size_max || is_spared(hash);
+        while let count @ 1.. = keyspace.force_evictions(bytes_max, &is_spared) {
+            total += count as u64;
+            if keyspace.has_news() {
+                propagate(keyspace, subscribers, tracking);
+            }
         }
     }
     tracking.go_on(outer);
@@ -275,6 +283,7 @@ impl Context<'_> {
             {
                 self.entry.incident = Some(Incident::OverBudget(lack));
             }
+            Some(lack) if self.retries_any_write() => self.entry.checkpoints.exceed(lack),
             _ => {}
         }
         self.local.stats.commands[slot_of(command)].failed += 1;

@@ -66,6 +66,7 @@ const THOROUGH: &[&str] = &[
     "zrandmember k 5000 WITHSCORES",
     "zrangestore new k 0 -1",
     "zremrangebyrank k 0 -2",
+    "zremrangebyscore k 2 +inf",
     "zscan k 0 COUNT 9000",
 ];
 
@@ -74,21 +75,18 @@ const EXCEPTIONS: &[(&str, &str, Verdict, &str)] = &[
     ("cluster", "string", TooLow, "SLOT-STATS has a counter for each slot, whatever the data"),
     ("dump", JSON, TooLow, UNTOUCHED),
     ("dump", "set", TooHigh, EXPIRED_MEMBERS),
-    ("json.del", JSON, TooLow, JSON_STEPS),
-    ("json.set", JSON, TooLow, JSON_STEPS),
     ("json.set", JSON, TooHigh, "it pays for copying a replaced value, which frees its block"),
     ("raft.dump", JSON, TooLow, UNTOUCHED),
     ("raft.dump", "set", TooHigh, EXPIRED_MEMBERS),
     ("script", "string", TooLow, "a flush creates a Lua state, which has its own budget"),
-    ("srandmember", "set", TooLow, "it lists its picks, in up to three times the reply's size"),
     ("zremrangebylex", "zset", TooLow, SAVED_MEMBERS),
     ("zremrangebyrank", "zset", TooLow, SAVED_MEMBERS),
+    ("zremrangebyscore", "zset", TooLow, SAVED_MEMBERS),
 ];
 
 const JSON: &str = "ReJSON-RL";
 const EXPIRED_MEMBERS: &str = "a set with member TTLs is copied only if some have expired";
-const JSON_STEPS: &str = "the undo step of each match must fit its room, but does not count later";
-const SAVED_MEMBERS: &str = "its undo step is allocated just before the members free as much";
+const SAVED_MEMBERS: &str = "its undo step must briefly fit the free memory, not its room";
 const UNTOUCHED: &str = "it reserves the document's accounted size, but touches only its text";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -390,4 +388,18 @@ fn a_union_needs_no_room_for_its_largest_set() {
         let request = [words(&format!("{script} 0 {keys}"))];
         assert_eq!(fits(fill, &request), [false, len < 2000], "{keys}");
     }
+}
+
+#[test]
+fn the_undo_step_of_a_range_must_fit_the_free_memory() {
+    let mut engine = engine();
+    let scores = (0..1000).map(|it| format!(" {{}} {{}}:{it}"));
+    samples::run_lines(&mut engine, &format!("ZADD k{}", String::from_iter(scores)), 120).unwrap();
+    send(&mut engine, 0, &words(&format!("RAFT.SETTING MEMORY {} 1", 64 << 20)));
+    let mut remove = |last| {
+        let script = format!("EVAL \"return redis.call('ZREMRANGEBYRANK', 'k', 0, {last})\" 0");
+        send(&mut engine, 1, &words(&script))
+    };
+    assert!(remove(-2).starts_with("-OOM"));
+    assert_eq!(remove(29_999), ":30000\r\n");
 }

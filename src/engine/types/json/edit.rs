@@ -238,7 +238,9 @@ impl<'a> Editor<'a> {
             self.meter.spend(1 + place.steps + levels * (LEVEL_STEPS + 4 * old.seek_steps()))?;
         } else {
             self.meter.spend(1 + place.steps + levels * 4 * LEVEL_STEPS)?;
-            self.meter.allocate(INVERSE_BYTES + 8 * place.depth())?;
+            let bytes = INVERSE_BYTES + 8 * place.depth();
+            self.meter.allocate(bytes)?;
+            self.meter.inverse_bytes.update(|it| it + bytes);
         }
         let edit = Edit { place, change };
         // The new value is paid for, but the levels above it may turn into containers.

@@ -33,14 +33,15 @@ impl From<Limit> for CommandError {
 pub(super) struct Meter {
     steps: Cell<u64>,
     steps_max: u64,
-    /// The limit that `steps_max` comes from.
     room: Cell<usize>,
+    /// The memory of the inverses of all edits, which an undo log keeps.
+    pub(crate) inverse_bytes: Cell<usize>,
 }
 
 impl Meter {
     /// Takes what the request has left. Its steps are `u64::MAX` if it must not be refused.
     pub(crate) fn new(steps_max: u64, room: usize) -> Self {
-        Self { steps: Cell::new(0), steps_max, room: Cell::new(room) }
+        Self { steps: Cell::new(0), steps_max, room: Cell::new(room), inverse_bytes: Cell::new(0) }
     }
 
     pub(crate) fn unlimited() -> Self {

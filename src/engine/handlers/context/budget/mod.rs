@@ -33,7 +33,7 @@ use crate::base::limits::{
 use crate::engine::base::error::CommandError;
 use crate::engine::base::pools::Kind;
 use crate::engine::base::rdb::{Allowance, OVERSIZED_BYTES};
-use crate::engine::base::work::steps_of_bytes;
+use crate::engine::base::work::{Scope, steps_of_bytes};
 use crate::engine::command::batch::Command;
 use crate::engine::command::demand::Demand;
 use crate::engine::command::{CommandSpec, Flags, spec, traits};
@@ -43,11 +43,11 @@ use crate::engine::keyspace::Place;
 use crate::engine::state::locks::Locks;
 use crate::engine::types::string::CHUNKED_LEN_MIN;
 use crate::engine::types::value::ValueRef;
-use crate::level::Feature;
+use crate::level::{Feature, Level};
 
 /// Bytes that the running command may allocate.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Room(usize, AllocationHook);
+pub(crate) struct Room(usize, AllocationHook, Level);
 
 /// Called before a request allocates up to this many bytes, so that the node can take back memory
 /// that it has lent. It may take its time, but cannot change a result.
@@ -60,7 +60,7 @@ pub(super) const HOOKED_BYTES_MIN: usize = 512 << 10;
 pub(super) const ARGUMENT_COPIES: usize = 3;
 
 impl Room {
-    pub(crate) const UNLIMITED: Self = Self(usize::MAX, |_| {});
+    pub(crate) const UNLIMITED: Self = Self(usize::MAX, |_| {}, Level::HIGHEST);
 
     pub(crate) fn bytes(self) -> usize {
         self.0
@@ -83,6 +83,18 @@ impl Room {
     #[inline]
     pub(crate) fn check_growing(self, bytes: usize) -> Result<(), CommandError> {
         self.check(bytes.saturating_mul(2)).map_err(|_| CommandError::OverBudget)
+    }
+
+    /// Like [`Self::check_growing`], for at most `len` members. Only their tables are copied, and
+    /// the allocator rounds each member up.
+    #[inline]
+    pub(crate) fn check_members(self, len: usize, bytes: usize) -> Result<(), CommandError> {
+        const TABLE_BYTES: usize = 128;
+        let of_members = (bytes + bytes / 4 + len * TABLE_BYTES) / 2;
+        self.check_growing(match self.2.has(Feature::ExactCharges) {
+            true => bytes.min(of_members),
+            false => bytes,
+        })
     }
 
     /// Collects a data-dependent number of items, and fails if they do not fit.
@@ -334,15 +346,26 @@ impl Context<'_> {
         debug_assert!(traits(self.request.command).may_allocate, "'{}' is brief", spec.name);
         if self.request.is_imported {
             // The import source has already accepted the command, so rejecting it would lose data.
-            return Room(self.within_trial(usize::MAX), Room::UNLIMITED.1);
+            return Room(self.within_trial(usize::MAX), Room::UNLIMITED.1, self.level);
         }
-        Room(self.within_trial(self.room_bytes()), self.local.memory.hooks.before_allocation)
+        self.room_of(self.within_trial(self.room_bytes()))
+    }
+
+    #[inline]
+    fn room_of(&self, bytes: usize) -> Room {
+        Room(bytes, self.local.memory.hooks.before_allocation, self.level)
     }
 
     #[inline]
     pub(super) fn room_bytes(&self) -> usize {
         let bytes = match self.entry.checkpoints.budget() {
             Some(budget) => budget.room(self.keyspace).max(COMMAND_GROWTH_BYTES),
+            // It keeps nothing, so it needs no cache to evict afterwards. Half is for its reply.
+            None if self.keyspace.are_reads_local()
+                && self.request.work.scope == Scope::Command =>
+            {
+                headroom(self.keyspace).max(self.unspent_bytes() / 2)
+            }
             None => headroom(self.keyspace)
                 .max(self.entry.granted_bytes)
                 .max(self.entry.reserved_end.saturating_sub(self.keyspace.memory())),
@@ -353,7 +376,7 @@ impl Context<'_> {
     /// The memory for decoding a part of a backup. Outside a transaction, this exceeds the headroom
     /// of a nearly full store, which must take back all that it has held.
     pub(in crate::engine) fn room_for_part(&self, payload: &[u8]) -> Allowance {
-        let (Room(room, hook), len) = (self.room(), payload.len());
+        let (Room(room, hook, _), len) = (self.room(), payload.len());
         let is_alone = self.entry.checkpoints.budget().is_none();
         let Some(pools) = self.keyspace.pools().filter(|_| is_alone) else {
             return Allowance::of(room);
@@ -432,10 +455,24 @@ impl Context<'_> {
         if self.entry.checkpoints.budget().is_some() {
             // Not `room`, since this also serves commands that do not amplify.
             let room = if self.request.is_imported { usize::MAX } else { self.room_bytes() };
-            Room(room, self.local.memory.hooks.before_allocation).check(bytes)?;
+            self.room_of(room).check(bytes)?;
             self.keyspace.charge_undo(bytes);
         }
         Ok(())
+    }
+
+    /// Checks the undo steps of a removal that frees as much only afterwards. They may take all free
+    /// memory for that moment, so that a full store can delete.
+    #[cold]
+    pub(in crate::engine) fn check_undo_of_removal(
+        &self,
+        bytes: usize,
+    ) -> Result<(), CommandError> {
+        let is_checked = self.level.has(Feature::ExactCharges) && !self.request.is_imported;
+        match self.entry.checkpoints.budget().filter(|_| is_checked) {
+            Some(_) => self.room_of(self.room_bytes().max(self.unspent_bytes())).check(bytes),
+            None => Ok(()),
+        }
     }
 
     /// Charges the work and checks the memory for moving elements of this total accounted size.

@@ -11,7 +11,7 @@ use crate::engine::keyspace::{Keyspace, Position};
 const FORCED_PER_STEP: usize = 128;
 
 /// Whether a forced eviction must leave the key with this hash and footprint.
-pub(crate) type IsSpared<'a> = &'a dyn Fn(u64, usize) -> bool;
+type IsSpared<'a> = &'a dyn Fn(u64, usize) -> bool;
 
 impl Keyspace {
     /// The size of the keys that the policy covers. A volatile policy visits all keys for that.

@@ -16,7 +16,6 @@ mod evict;
 mod limit;
 mod room;
 
-pub(crate) use self::evict::IsSpared;
 use self::limit::Limit;
 use crate::engine::base::settings::{Policy, SettingKey, Settings};
 use crate::engine::keyspace::entry::elements_footprint;

@@ -32,6 +32,7 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::command::spec;
 use crate::engine::handlers::Context;
+use crate::level::Feature;
 
 pub(in crate::engine) use table::FAMILY;
 
@@ -48,6 +49,9 @@ fn no_path_or(what: &str) -> CommandError {
 fn wrong_type(expected: &str) -> CommandError {
     CommandError::Text(format!("WRONGTYPE wrong type of path value - expected {expected}").into())
 }
+
+/// The undo log's charge for any change to a large value stands for the inverses of a few edits.
+const INCLUDED_BYTES: usize = 4 << 10;
 
 /// A running command.
 struct Call<'c, 'a> {
@@ -71,6 +75,9 @@ fn metered(
     }
     let result = handler(call);
     context.request.work.add(meter.spent());
+    if result.is_ok() && context.level.has(Feature::ExactCharges) {
+        context.keyspace.charge_undo(meter.inverse_bytes.get().saturating_sub(INCLUDED_BYTES));
+    }
     result
 }
 

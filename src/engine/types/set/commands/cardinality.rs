@@ -102,7 +102,7 @@ fn count_distinct<'a>(
     while seen.len() < limit
         && let Some(member) = members.next()
     {
-        room.check_growing(seen.bytes() + member.len())?;
+        room.check_members(seen.len(), seen.bytes() + member.len())?;
         seen.add(&member);
     }
     Ok(seen.len())

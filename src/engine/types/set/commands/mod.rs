@@ -332,8 +332,8 @@ fn union<'a>(sets: &[Option<View<'a>>]) -> impl Iterator<Item = Member<'a>> {
 fn collect<'a>(members: impl Iterator<Item = Member<'a>>, room: Room) -> Result<Set> {
     let mut set = Set::default();
     let mut builder = Builder::new(&mut set);
-    for member in members {
-        room.check_growing(builder.bytes() + member.len())?;
+    for (len, member) in members.enumerate() {
+        room.check_members(len, builder.bytes() + member.len())?;
         builder.add(&member);
     }
     drop(builder);

@@ -4,6 +4,7 @@
 use std::ops::{Bound, Range};
 
 use super::taken;
+use crate::base::limits::COMMAND_GROWTH_BYTES;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::{integer, parse_float};
@@ -299,8 +300,8 @@ pub(crate) fn collect<'a>(
 ) -> Result<SortedSet, CommandError> {
     let mut set = SortedSet::default();
     let mut builder = Builder::new(&mut set);
-    for (member, score) in members {
-        room.check_growing(builder.bytes() + member.len())?;
+    for (len, (member, score)) in members.enumerate() {
+        room.check_members(len, builder.bytes() + member.len())?;
         builder.insert(member, score);
     }
     drop(builder);
@@ -343,11 +344,18 @@ fn remove(
     span: Span<'_>,
     event: &'static str,
 ) -> Result<(), CommandError> {
-    let Some(set) = context.keyspace.change_quietly::<SortedSet>(context.database, key)? else {
+    /// A removed member in the undo log, apart from a long name.
+    const SAVED_BYTES: usize = 48;
+    let Some(mut set) = context.keyspace.change_quietly::<SortedSet>(context.database, key)? else {
         context.reply.integer(0);
         return Ok(());
     };
     let ranks = span.ranks(set, Direction::Forward);
+    if ranks.len() * SAVED_BYTES > COMMAND_GROWTH_BYTES {
+        context.check_undo_of_removal(ranks.len() * SAVED_BYTES)?;
+        let again = context.keyspace.change_quietly(context.database, key)?;
+        set = again.expect("invariant: it has just been found");
+    }
     context.reply.count(ranks.len());
     let is_empty = ranks.len() == set.len();
     if !ranks.is_empty() {

@@ -23,13 +23,12 @@ use crate::engine::handlers::context::dispatch::{evict, propagate};
 use crate::engine::keyspace::{Keyspace, Place};
 use crate::level::Feature;
 
-/// A request may add this share of a cache, as a divisor. That holds a value of a quarter, and as
-/// much working memory.
+/// A cache evicts until this share of its size is free, as a divisor. That holds a value of a
+/// quarter, and as much working memory.
 const GROWTH_SHARE: usize = 2;
 
-/// A key with this share of the cache, as a divisor, is evicted last. It may be what made the
-/// request large, and a script need not declare it.
-const LARGE_KEY_SHARE: usize = 64;
+/// Each run may take the whole work limit, so their number bounds how long the entry takes.
+const RUNS_MAX: usize = 4;
 
 /// The data shrinks for a request in multiples of its size divided by this.
 const STEPS: usize = 256;
@@ -57,6 +56,8 @@ pub(in crate::engine) struct Retry {
     /// The memory of the last run; 0 for the first run of a script or transaction.
     bytes: usize,
     lack: Lack,
+    /// The runs after the first.
+    runs: usize,
     /// What earlier runs were charged for, and the next will not be.
     prepaid: usize,
     /// The size of the data before a cleanup.
@@ -190,8 +191,7 @@ impl Retry {
         sizes.find(|it| self.free_at(keyspace, *it) >= wanted)
     }
 
-    /// Returns the memory for the next run, if that is more than the last one had. It grows by at
-    /// least a quarter, which bounds the number of runs.
+    /// Returns the memory for the next run, if that is more than the last one had.
     fn make_room(
         &mut self,
         context: &mut Context<'_>,
@@ -199,30 +199,32 @@ impl Retry {
         bytes_max: usize,
     ) -> Option<usize> {
         let keyspace = &*context.keyspace;
-        let (bound, free, last) =
-            (keyspace.bound()?, self.free_at(keyspace, keyspace.memory()), self.bytes);
+        let (free, last) = (self.free_at(keyspace, keyspace.memory()), self.bytes);
+        self.runs += 1;
         let (least, wanted) = match (self.lack, last + last / 4) {
             (Lack::TooMuch, _) => return None,
             (Lack::Bytes(bytes), next) => (last + bytes, next.max(last + bytes)),
             (Lack::Unknown, next) if free >= next => (last + 1, free),
-            (Lack::Unknown, next) => (next, (2 * last).min(bound / GROWTH_SHARE)),
+            (Lack::Unknown, next) => {
+                (next, (2 * last).min(request_bytes_max(keyspace, keyspace.memory())))
+            }
         };
         let wanted = wanted.min(bytes_max);
-        if wanted < least {
+        if wanted < least || self.runs > RUNS_MAX {
             return None;
         }
         if free < wanted
             && let Some(data_bytes) = self.target(keyspace, evictable, wanted)
         {
-            self.evict(context, data_bytes, bound / LARGE_KEY_SHARE);
+            self.evict(context, data_bytes);
             context.make_room(0, wanted);
         }
         self.bytes = self.free_at(context.keyspace, context.keyspace.memory()).min(bytes_max);
         (self.bytes >= least).then_some(self.bytes)
     }
 
-    fn evict(&self, context: &mut Context<'_>, data_bytes: usize, large_bytes: usize) {
-        let Context { keyspace, local, .. } = context;
+    fn evict(&self, context: &mut Context<'_>, data_bytes: usize) {
+        let Context { keyspace, local, level, .. } = context;
         // The failed run may have expired keys.
         keyspace.drop_misses();
         propagate(keyspace, local.subscribers, local.tracking);
@@ -230,20 +232,25 @@ impl Retry {
         if keyspace.pools().is_some_and(|it| keyspace.memory() > data_bytes + it.step() as usize) {
             keyspace.abort_walk();
         }
-        for size_max in [large_bytes, usize::MAX] {
-            let is_spared = |hash, size| size > size_max || self.keys.contains_key(&hash);
-            let clients = (&mut *local.subscribers, &mut *local.tracking);
-            local.stats.forced_evictions += evict(keyspace, clients, data_bytes, &is_spared);
-        }
+        let clients = (&mut *local.subscribers, &mut *local.tracking);
+        local.stats.forced_evictions +=
+            evict(keyspace, clients, (data_bytes, *level), |hash| self.keys.contains_key(&hash));
         local.memory.measure(keyspace, 0);
         local.memory.recheck();
     }
 }
 
+/// The most that a request can get: what is free anyway, or else what a cache evicts for. The
+/// latter stays the same while the cache is smaller than planned.
+fn request_bytes_max(keyspace: &Keyspace, data_bytes: usize) -> usize {
+    let free = keyspace.pools().map_or(0, |it| free_bytes(keyspace, it, data_bytes));
+    free.max(keyspace.planned_bound().unwrap_or(usize::MAX) / GROWTH_SHARE)
+}
+
 /// What a request may add to a cache, which must be able to return to its bound.
 fn growth_max(keyspace: &Keyspace, evictable: usize) -> usize {
-    let bound = keyspace.bound().unwrap_or(0);
-    (bound + evictable).saturating_sub(keyspace.memory()).min(bound / GROWTH_SHARE)
+    let (bound, bytes) = (keyspace.bound().unwrap_or(0), keyspace.memory());
+    (bound + evictable).saturating_sub(bytes).min(request_bytes_max(keyspace, bytes))
 }
 
 impl Context<'_> {
@@ -260,8 +267,8 @@ impl Context<'_> {
         let (asked, bytes) = (room.saturating_add(missing), self.keyspace.memory());
         let grown =
             self.entry.checkpoints.budget().map_or(0, |it| bytes.saturating_sub(it.start_bytes));
-        match self.keyspace.bound() {
-            Some(bound) if asked.saturating_add(grown) > bound / GROWTH_SHARE => Lack::TooMuch,
+        match asked.saturating_add(grown) {
+            total if total > request_bytes_max(self.keyspace, bytes - grown) => Lack::TooMuch,
             // The last of many commands says nothing about the size of the request.
             _ if asked < grown => Lack::Unknown,
             _ => Lack::Bytes(missing),

@@ -2,6 +2,7 @@ use crate::engine::Engine;
 use crate::engine::base::reply::{Protocol, ReplyBound};
 use crate::engine::command::batch::{Batch, Caller};
 use crate::engine::command::lookup;
+use crate::engine::handlers::context::budget::headroom;
 use crate::engine::testing::{
     advance, apply, check, engine, relocating_hooks, run_batch, send, transaction, words,
 };
@@ -103,6 +104,23 @@ fn a_full_cache_makes_room_for_a_quarter_of_its_size_in_the_same_way_on_all_node
 }
 
 #[test]
+fn a_large_result_is_not_evicted_as_the_cache_returns_to_its_size() {
+    let mut engine = filled(DEFAULT_BOUND, "maxmemory-policy allkeys-lru", "SET k v");
+    let evictions = |it: &Engine| it.stats().forced_evictions;
+    for round in 0..20 {
+        let before = evictions(&engine);
+        assert_eq!(run(&mut engine, &format!("SETRANGE new{round} 15999999 x")), ":16000000\r\n");
+        engine.end_batch();
+        assert!(evictions(&engine) > before);
+        check(&mut engine, &format!("DEL new{round}"), ":1\r\n");
+        for key in 0..(DEFAULT_BOUND.saturating_sub(engine.keyspace.memory())) / 66_000 {
+            check(&mut engine, &format!("SETRANGE {round}:{key} 65000 x"), ":65001\r\n");
+        }
+        engine.begin_batch(MemberId(1));
+    }
+}
+
+#[test]
 fn a_full_cache_makes_room_for_the_first_change_to_a_long_string() {
     let settings = format!("maxmemory-policy allkeys-lru maxmemory {BOUND}");
     let set = format!("SET long {}", "x".repeat(12_000_000));
@@ -129,6 +147,35 @@ fn a_result_whose_size_shows_only_at_its_end_gets_room_too() {
     let mut engine = filled(BOUND, &settings, &script(fill));
     assert_eq!(run(&mut engine, "SUNIONSTORE union set"), ":1500\r\n");
     assert!(engine.stats().forced_evictions > 0);
+}
+
+#[test]
+fn a_request_may_use_all_free_memory_even_if_that_is_more_than_a_cache_would_evict() {
+    let fill = "for i = 1, 1200 do redis.call('SADD', 'set', i .. ('x'):rep(8000)) end";
+    for line in [
+        "SORT set ALPHA STORE new",
+        "INCR runs; DUMP set",
+        "INCR runs; SUNIONSTORE new set",
+        &script("return redis.call('ZUNIONSTORE', 'new', 1, 'set')"),
+    ] {
+        let mut engine = filled(DEFAULT_BOUND, "maxmemory-policy allkeys-lru", &script(fill));
+        let reply = run(&mut engine, line);
+        assert!(!reply.contains("OOM"), "{line}: {reply}");
+        assert_eq!(engine.stats().forced_evictions, 0, "{line}");
+    }
+}
+
+#[test]
+fn a_read_outside_the_log_may_use_half_of_the_free_memory() {
+    let full = |line: &str| filled(DEFAULT_BOUND, "maxmemory-policy allkeys-lru", line);
+    let len = headroom(&full("SET k v").keyspace) / 8000 + 20;
+    let push = "redis.call('RPUSH', 'list', ('x'):rep(8000))";
+    let mut engine = full(&script(&format!("for i = 1, {len} do {push} end")));
+    let fits = [false, true].map(|is_local| {
+        engine.keyspace.set_local_reads(is_local);
+        !run(&mut engine, "SORT_RO list ALPHA LIMIT 0 1").starts_with("-OOM")
+    });
+    assert_eq!(fits, [false, true]);
 }
 
 #[test]
