@@ -1,5 +1,6 @@
 //! A full cache evicts for large requests, and small ones do not wait for them.
 
+use std::io::Read;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::thread;
@@ -95,12 +96,7 @@ fn a_pipeline_of_short_requests_with_large_results_runs_in_order(layout: Layout)
     // memory, as it may be just after the other.
     for (large, runs) in [(grow, 0), (format!("EVAL {script} 1 runs {len}"), 1)] {
         let (cluster, bound) = full_cache(3, layout, "--maxmemory 170mb", 20_000);
-        // Otherwise the cache may evict the new key as it returns to its size.
         let mut client = cluster.client(cluster.followers()[0]);
-        let expire = b"for _, key in ipairs(redis.call('KEYS', '*')) do
-            redis.call('EXPIRE', key, 3600) end return 1";
-        assert_eq!(client.call_argv(&[b"EVAL", expire, b"0"]), Value::Integer(1));
-        assert_eq!(client.call("CONFIG SET maxmemory-policy volatile-lru"), Value::ok());
         for node in cluster.iter() {
             node.wait_for("mem_is_short", "no");
             node.wait_for("mem_bound", &bound.to_string());
@@ -113,6 +109,36 @@ fn a_pipeline_of_short_requests_with_large_results_runs_in_order(layout: Layout)
         check_peaks(&cluster);
         check_same_digests(&cluster, &cluster.all());
     }
+}
+
+/// A backup would keep the keys that are evicted for a large result, so one of the two must fail.
+#[test]
+fn large_results_abort_only_the_first_attempt_of_a_backup() {
+    let _permit = permit::heavy();
+    let (cluster, bound) = full_cache(1, Layout::Split, "--maxmemory 170mb", 20_000);
+    let (node, mut client) = (&cluster[0], cluster.client(0));
+    let mut grow = || {
+        let len = bound as i64 / 3;
+        node.wait_for("mem_is_short", "no");
+        assert_eq!(client.call(&format!("SETRANGE large {len} x")), Value::Integer(len + 1));
+        assert_eq!(client.call("DEL large"), Value::Integer(1));
+    };
+    grow();
+    node.wait_for("mem_bound", &bound.to_string());
+    let completes = [false, true].map(|is_smaller| {
+        let size = || node.number::<usize>("mem_bound");
+        fill(&mut node.client(), &is_smaller.to_string(), bound / 2, 20_000);
+        wait::until_true("its size", LONG, || size() / MB == [170, 127][usize::from(is_smaller)]);
+        let (mut reader, mut file) = (node.client(), vec![0; 100]);
+        assert_eq!(reader.call("REPLCONF capa eof rdb-only 1"), Value::ok());
+        reader.send_command("SYNC");
+        reader.socket().read_exact(&mut file).unwrap();
+        grow();
+        reader.socket().read_to_end(&mut file).ok();
+        file.ends_with(&file.trim_ascii_start()["$EOF:".len()..][..40])
+    });
+    assert_eq!(completes, [false, true], "{}", node.log());
+    check_peaks(&cluster);
 }
 
 /// Each hop takes longer than two election timeouts.

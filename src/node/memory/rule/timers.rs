@@ -27,3 +27,6 @@ pub(crate) const SETTLE_MS: Millis = 10_000;
 
 /// The longest that a large request waits for eviction, or for one earlier request.
 pub(crate) const EVICTION_MS: Millis = 60_000;
+
+/// How long a cache keeps room for another attempt after it has aborted a transfer.
+pub(crate) const TRANSFER_RETRY_MS: Millis = 60_000;

@@ -7,6 +7,9 @@
 //! Their copy-on-write data and backlogs are charged to the replication pool. The raft role paces
 //! writers for snapshots, backups and migrations, so these are aborted only if memory is about to
 //! be exhausted. Any other job is aborted if the pool must shrink and it holds more than a little.
+//!
+//! Pacing cannot foresee a short request that needs much memory. So that such requests do not abort
+//! every attempt, a cache that has aborted a paced job stays smaller until its transfers are over.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -23,6 +26,7 @@ use crate::base::limits::MIGRATION_QUEUE_BYTES;
 use crate::engine::Engine;
 use crate::engine::base::pools::Pool::Replication;
 use crate::engine::keyspace::Keyspace;
+use crate::node::memory::rule::timers::TRANSFER_RETRY_MS;
 use crate::node::memory::{Charge, Ledger};
 use crate::node::redis::export::Feeds;
 use crate::node::shared::Shared;
@@ -161,12 +165,19 @@ impl Background {
         let is_too_much = |bytes| bytes > ledger.pools().transfer_floor() && is_full();
         let copied = if self.migration.is_copying() { keyspace.displaced_bytes() } else { 0 };
         let behind = self.migration.buffered_bytes().saturating_sub(MIGRATION_QUEUE_BYTES);
-        if is_too_much(copied + behind) {
+        let is_migration_lost = is_too_much(copied + behind);
+        if is_migration_lost {
             let reason = "the source has no memory for the changes to the slots; retry with fewer \
                           slots or fewer writes";
             self.migration.fail(keyspace, reason);
         }
-        if keyspace.is_walk_aborted() || is_too_much(keyspace.displaced_bytes()) {
+        let is_lost = keyspace.is_walk_aborted() || is_too_much(keyspace.displaced_bytes());
+        let (until_ms, now_ms) =
+            (&outbox.shared.apply.transfer_room_until_ms, self.replicas.now_ms);
+        if is_paced && (is_lost || is_migration_lost || now_ms < until_ms.load(Relaxed)) {
+            until_ms.store(now_ms + TRANSFER_RETRY_MS, Relaxed);
+        }
+        if is_lost {
             if let Some(snapshot) = self.snapshot.take() {
                 keyspace.end_walk();
                 snapshot.abort(outbox);

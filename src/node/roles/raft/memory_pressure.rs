@@ -47,8 +47,8 @@ impl MemoryWatch {
     }
 
     /// The size to which a cache must shrink for this node to stay within its limit. A report that
-    /// is short and has no cap makes all nodes refuse growth. `for_joins` is the room that the
-    /// log needs.
+    /// is short and has no cap makes all nodes refuse growth. `for_joins` is the room that
+    /// transfers need.
     pub(crate) fn data_cap(&mut self, shared: &Shared, for_joins: usize) -> Option<u64> {
         let is_leaking =
             self.pressure.is_short() && shared.apply.only_deletes.load(Ordering::Relaxed);

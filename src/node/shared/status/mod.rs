@@ -183,6 +183,8 @@ pub(crate) struct ApplyStatus {
     reported_cap: AtomicU64,
     /// The snapshot iterator's copy-on-write data, apart from the largest value.
     pub(crate) copied_bytes: AtomicUsize,
+    /// Until this monotonic time, a cache leaves all the room that it can for a transfer.
+    pub(crate) transfer_room_until_ms: AtomicU64,
     exports: Mutex<Exports>,
     snapshot_load: Mutex<Option<SnapshotLoad>>,
     read_only_scripts: Mutex<ReadOnlyScripts>,
@@ -236,6 +238,7 @@ impl Default for ApplyStatus {
             memory_report: AtomicU64::new(0),
             reported_cap: AtomicU64::new(0),
             copied_bytes: AtomicUsize::new(0),
+            transfer_room_until_ms: AtomicU64::new(0),
             exports: Mutex::default(),
             snapshot_load: Mutex::default(),
             read_only_scripts: Mutex::default(),

@@ -30,6 +30,7 @@ use crate::base::limits::IDLE_SLEEP_MS;
 use crate::engine::base::pools::Pool::Replication;
 use crate::net::ring::Ring;
 use crate::node::memory::Bound;
+use crate::node::memory::rule::CACHE_SHARE;
 use crate::node::shared::Shared;
 use crate::node::shared::status::ApplyStatus;
 use crate::numbers::Millis;
@@ -107,9 +108,13 @@ impl Pacing {
         });
     }
 
-    /// By how much a cache should shrink to make room for the log.
+    /// By how much a cache should shrink to make room for transfers and their log.
     pub(crate) fn evicted_bytes(&self, apply: &ApplyStatus) -> usize {
-        self.evicted_bytes.min(apply.planned_bound.load(Relaxed) / EVICTED_SHARE_MAX)
+        let planned = apply.planned_bound.load(Relaxed);
+        match self.ticked_ms < apply.transfer_room_until_ms.load(Relaxed) {
+            true => planned / CACHE_SHARE,
+            false => self.evicted_bytes.min(planned / EVICTED_SHARE_MAX),
+        }
     }
 
     /// Starts, measures and ends joins. Returns the most that one has received since the last tick.
