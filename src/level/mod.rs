@@ -99,7 +99,8 @@ pub(crate) enum Feature {
     ClockSteps,
     /// A cache makes room for any write that exceeds its budget, and runs it again. A read that
     /// exceeds its budget stops a script that may write, or a cache's transaction, so that these
-    /// can run again too. Forced evictions take very large keys last.
+    /// can run again too. So does a Lua library whose result does not fit.
+    /// Forced evictions take very large keys last.
     Retries,
     /// Budgets charge a command for what it allocates or keeps, whatever the size of its keys.
     /// SUNION does not copy its largest set, and lists that first.

@@ -22,6 +22,11 @@ pub enum CommandError {
     /// The same, from a command that knows how many more bytes it needs.
     #[error("{}", Self::OverBudget)]
     OverBudgetBy(usize),
+    /// With the size of the reply.
+    #[error(
+        "OOM the reply would not fit into memory, so nothing was removed. Use a smaller count."
+    )]
+    PopTooLarge(usize),
     #[error(
         "OOM the command ran, but its reply is too large for the free memory of this node. Ask for \
          less at a time."

@@ -65,6 +65,7 @@ struct State {
     error_bytes: AtomicUsize,
     /// See [`Host::spare_memory`].
     spare_memory: AtomicUsize,
+    stops_at_long_text: AtomicBool,
     /// Set in a fresh state, which has an arena.
     footprint: OnceLock<Arc<Footprint>>,
 }
@@ -103,8 +104,17 @@ impl Host {
         Arc::clone(self.0.footprint.get_or_init(|| Arc::new(Footprint::new(own))))
     }
 
-    pub(crate) fn set_spare_memory(&self, bytes: Option<usize>) {
+    pub(crate) fn set_spare_memory(&self, bytes: Option<usize>, stops_at_long_text: bool) {
         self.0.spare_memory.store(bytes.unwrap_or(usize::MAX), Ordering::Relaxed);
+        self.0.stops_at_long_text.store(stops_at_long_text, Ordering::Relaxed);
+    }
+
+    /// Redis would have built this result. An ordinary error would keep the script's changes, and
+    /// lose what it has popped.
+    pub(crate) fn note_long_text(&self) {
+        if self.0.stops_at_long_text.load(Ordering::Relaxed) {
+            self.stop(Stop::Memory);
+        }
     }
 
     /// Resets the state for a new script.

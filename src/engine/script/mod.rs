@@ -100,6 +100,7 @@ use crate::engine::handlers::context::budget::retry::Retry;
 use crate::engine::handlers::context::budget::{request_share, unused_bytes};
 use crate::engine::handlers::context::database_limit;
 use crate::engine::state::scripts::shebang;
+use crate::level::Feature;
 use call::{Buffers, Caller};
 use host::Stop;
 use slots::SlotRule;
@@ -137,6 +138,8 @@ pub(crate) struct Limits {
     pub(crate) allotted_memory: usize,
     /// The memory that the cluster can spare for this script, if that limits it.
     pub(crate) spare_memory: Option<usize>,
+    /// A library's result that exceeds it stops the script, instead of being an ordinary error.
+    pub(crate) stops_at_long_text: bool,
     /// The number of VM instructions charged as one.
     pub(crate) instructions_per_step: u32,
     pub(crate) look: Look,
@@ -153,6 +156,7 @@ impl Default for Limits {
             allotted_instructions: SCRIPT_INSTRUCTIONS_ALLOTTED,
             allotted_memory: SCRIPT_MEMORY_ALLOTTED,
             spare_memory: None,
+            stops_at_long_text: false,
             instructions_per_step: 1,
             look: |_| false,
             uses_evaluator: true,
@@ -183,6 +187,7 @@ impl Limits {
             footprint: memory + memory / 2,
             allotted_memory: self.allotted_memory.min(spare / ALLOTMENTS_PER_LIMIT),
             spare_memory: Some(spare),
+            stops_at_long_text: context.level.has(Feature::Retries),
             ..self
         }
     }
@@ -632,8 +637,8 @@ fn run_again(
     let mut limits = limits.of_fresh_state(context, job);
     limits.memory = account.lua_bytes_max(context.keyspace, 0);
     limits.footprint = 0;
-    // The account does not see what the libraries allocate outside Lua.
-    limits.spare_memory = Some(account.bytes / 16);
+    // The account does not see what the libraries allocate outside Lua. They take half of this.
+    limits.spare_memory = Some(account.bytes / if limits.stops_at_long_text { 3 } else { 16 });
     let mut vm = Vm::new(Kind::Fresh, limits);
     match (vm.attempt(job, caller, seed), caller.abort()) {
         (_, Some(stop)) | (Attempt::Exceeded(stop), _) => Some(Attempt::Exceeded(stop)),

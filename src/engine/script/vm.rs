@@ -240,6 +240,7 @@ impl Vm {
     pub(crate) fn adapt_to(&mut self, limits: &Limits) -> bool {
         self.limits.allotted_memory = limits.allotted_memory;
         self.limits.spare_memory = limits.spare_memory;
+        self.limits.stops_at_long_text = limits.stops_at_long_text;
         if self.footprint() > limits.kept_memory() {
             self.collect().expect(CREATED);
             // Without room for garbage, every script would cause a collection.
@@ -284,7 +285,7 @@ impl Vm {
         let loads = matches!(job, Job::Compile { .. } | Job::Library { .. });
         let may_write = loads || caller.may_write();
         self.host.set_running(Running { is_of_library: job.is_of_library(), may_write });
-        self.host.set_spare_memory(self.current.spare_memory);
+        self.host.set_spare_memory(self.current.spare_memory, self.current.stops_at_long_text);
         self.host.footprint().inspect(|it| caller.lend_to(it, 0));
         self.settings.reset();
         self.meter.begin();

@@ -212,6 +212,13 @@ impl<'a> Call<'a> {
         self.host.as_ref().map_or(usize::MAX, Host::spare_memory)
     }
 
+    /// Returns `error`, which is about a result that exceeds the spare memory.
+    #[cold]
+    pub(crate) fn too_long(&self, error: Error) -> Error {
+        self.host.as_ref().inspect(|it| it.note_long_text());
+        error
+    }
+
     #[cold]
     fn coerce_to_number(&self, number: usize, value: Value<'a>) -> Result<f64> {
         let parsed = if let Value::String(text) = value { self.parse_number(text)? } else { None };

@@ -1,6 +1,6 @@
 //! Charges scripts for library work and bytes that the VM does not count.
 
-use super::call::{Call, Result};
+use super::call::{Call, Error, Result, fail};
 use crate::base::limits::SCRIPT_TEXT_BYTES_MAX;
 
 /// The work of encoding or decoding one value, not counting its bytes. Lua adds that of creating
@@ -31,15 +31,16 @@ impl<'a> Meter<'a> {
         key_bytes > 2 * self.text_bytes_max
     }
 
+    pub(crate) fn too_long(&self) -> Error {
+        self.call.too_long(fail("Cannot serialise, the result is too long"))
+    }
+
     /// Counts one value of this many bytes.
     #[inline(always)]
     pub(crate) fn value(&self, bytes: usize) -> Result {
         self.call.spend(VALUE_WORK + bytes / 4)
     }
 }
-
-/// The error for results that exceed [`text_bytes_max`].
-pub(crate) const TOO_LONG: &str = "Cannot serialise, the result is too long";
 
 /// The length of the longest string that a library may produce.
 pub(crate) fn text_bytes_max(call: &Call<'_>) -> usize {

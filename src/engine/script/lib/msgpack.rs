@@ -8,7 +8,7 @@ use super::call::{
     Call, Failure, RESULTS_MAX, Result, Table, Value, bad_argument, fail, set, set_variadic,
 };
 use super::keys::{Key, Ranked, keys};
-use super::meter::{Meter, SETUP_WORK, TOO_LONG};
+use super::meter::{Meter, SETUP_WORK};
 use crate::base::limits::SCRIPT_NESTING_MAX;
 use crate::sys::lua::frame::{Builder, Draft};
 
@@ -42,7 +42,7 @@ impl<'a> Packer<'a> {
             Value::String(text) => {
                 let text = text.as_ref();
                 if self.meter.is_too_long(before + text.len()) {
-                    return Err(fail(TOO_LONG));
+                    return Err(self.meter.too_long());
                 }
                 self.string(text);
             }
@@ -53,7 +53,7 @@ impl<'a> Packer<'a> {
         }
         let length = self.out.as_slice().len();
         self.meter.value(length - before)?;
-        if self.meter.is_too_long(length) { Err(fail(TOO_LONG)) } else { Ok(()) }
+        if self.meter.is_too_long(length) { Err(self.meter.too_long()) } else { Ok(()) }
     }
 
     fn string(&mut self, text: &[u8]) {
@@ -90,7 +90,7 @@ impl<'a> Packer<'a> {
         }
         self.held += found.bytes;
         if self.meter.holds_too_much(self.held) {
-            return Err(fail(TOO_LONG));
+            return Err(self.meter.too_long());
         }
         let length = found.ordered.len() + found.others;
         written(encode::write_map_len(&mut self.out, length as u32));

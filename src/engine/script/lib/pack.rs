@@ -198,7 +198,7 @@ fn push_string(
         return Err(bad_argument(next, "string too short"));
     };
     if out.len() + size > super::meter::text_bytes_max(call) {
-        return Err(bad_argument(1, "format result too large"));
+        return Err(call.too_long(bad_argument(1, "format result too large")));
     }
     sys::lua::count(size / 8);
     out.extend_from_slice(bytes);

@@ -20,6 +20,12 @@ pub(super) fn lendable_bytes(keyspace: &Keyspace, pools: Pools, data_bytes: usiz
     free_beside(keyspace, pools, data_bytes, overhead)
 }
 
+/// What a read outside the log may take. It keeps nothing, and the other half is for its reply.
+pub(super) fn read_bytes(keyspace: &Keyspace) -> usize {
+    let pools = keyspace.pools().filter(|_| !keyspace.ceiling().is_any_voter_leaking());
+    pools.map_or(0, |it| lendable_bytes(keyspace, it, keyspace.memory()) / 2)
+}
+
 fn free_beside(keyspace: &Keyspace, pools: Pools, data_bytes: usize, overhead: usize) -> usize {
     let (ceiling, margin) =
         (keyspace.ceiling(), pools.dense(keyspace.is_dense()).margin() as usize);

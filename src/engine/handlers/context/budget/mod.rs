@@ -33,7 +33,7 @@ use crate::base::limits::{
 use crate::engine::base::error::CommandError;
 use crate::engine::base::pools::Kind;
 use crate::engine::base::rdb::{Allowance, OVERSIZED_BYTES};
-use crate::engine::base::work::{Scope, steps_of_bytes};
+use crate::engine::base::work::steps_of_bytes;
 use crate::engine::command::batch::Command;
 use crate::engine::command::demand::Demand;
 use crate::engine::command::{CommandSpec, Flags, spec, traits};
@@ -245,7 +245,8 @@ pub(in crate::engine) fn request_share(keyspace: &Keyspace) -> usize {
 
 #[inline]
 pub(in crate::engine) fn headroom(keyspace: &Keyspace) -> usize {
-    headroom_at(keyspace, keyspace.memory())
+    let bytes = headroom_at(keyspace, keyspace.memory());
+    if keyspace.are_reads_local() { bytes.max(free::read_bytes(keyspace)) } else { bytes }
 }
 
 #[inline]
@@ -360,12 +361,6 @@ impl Context<'_> {
     pub(super) fn room_bytes(&self) -> usize {
         let bytes = match self.entry.checkpoints.budget() {
             Some(budget) => budget.room(self.keyspace).max(COMMAND_GROWTH_BYTES),
-            // It keeps nothing, so it needs no cache to evict afterwards. Half is for its reply.
-            None if self.keyspace.are_reads_local()
-                && self.request.work.scope == Scope::Command =>
-            {
-                headroom(self.keyspace).max(self.unspent_bytes() / 2)
-            }
             None => headroom(self.keyspace)
                 .max(self.entry.granted_bytes)
                 .max(self.entry.reserved_end.saturating_sub(self.keyspace.memory())),
@@ -422,7 +417,8 @@ impl Context<'_> {
         #[cfg(test)]
         self.local.memory.observed.result_bytes.set(total);
         if !fits {
-            self.entry.checkpoints.exceed(Lack::TooMuch);
+            let lack = self.lack_of_reply(total);
+            self.entry.checkpoints.exceed(lack);
         }
         fits
     }
@@ -441,10 +437,7 @@ impl Context<'_> {
         };
         match self.keyspace.peek(self.database, key).and_then(|it| size(it.value)) {
             Some((count @ 2.., bytes)) if bytes + count * FRAMING_BYTES > bytes_max => {
-                Err(CommandError::text(
-                    "OOM the reply would not fit into memory, so nothing was removed. Use a \
-                     smaller count.",
-                ))
+                Err(CommandError::PopTooLarge(bytes + count * FRAMING_BYTES))
             }
             _ => Ok(()),
         }

@@ -84,7 +84,7 @@ impl<'a> Encoder<'a> {
 
     fn check_length(&self, more: usize) -> Result {
         if self.meter.is_too_long(self.out.len() + more) {
-            return Err(fail(meter::TOO_LONG));
+            return Err(self.meter.too_long());
         }
         Ok(())
     }
@@ -153,7 +153,7 @@ impl<'a> Encoder<'a> {
         let found = keys(self.call, table)?;
         self.held += found.bytes;
         if self.meter.holds_too_much(self.held) {
-            return Err(fail(meter::TOO_LONG));
+            return Err(self.meter.too_long());
         }
         let (keys, key_bytes) = (found.ordered.into_iter(), found.bytes);
         Ok(Level::Object { table, keys, key_bytes, is_first: true, other: found.other_type })

@@ -275,10 +275,22 @@ impl Context<'_> {
         }
     }
 
+    /// What a request lacks whose reply has reached this size. A reply is copied as it grows.
+    pub(super) fn lack_of_reply(&self, bytes: usize) -> Lack {
+        let bytes_max = request_bytes_max(self.keyspace, self.keyspace.memory());
+        if bytes.saturating_mul(3) > bytes_max { Lack::TooMuch } else { Lack::Unknown }
+    }
+
     /// What the running command lacks, if `error` says that it has exceeded its room.
     pub(in crate::engine) fn lack_in(&self, error: &CommandError) -> Option<Lack> {
         match error {
             CommandError::OverBudgetBy(bytes) => Some(self.lack_of(self.room_bytes(), *bytes)),
+            // Nothing is evicted for a pop of its own, since it does not amplify.
+            CommandError::PopTooLarge(bytes)
+                if self.request.work.scope == Scope::Script && self.retries_any_write() =>
+            {
+                Some(self.lack_of_reply(*bytes))
+            }
             _ => error.is_over_budget().then_some(Lack::Unknown),
         }
     }

@@ -167,7 +167,11 @@ fn a_request_may_use_all_free_memory_even_if_that_is_more_than_a_cache_would_evi
 
 #[test]
 fn a_read_outside_the_log_may_use_half_of_the_free_memory() {
-    let full = |line: &str| filled(DEFAULT_BOUND, "maxmemory-policy allkeys-lru", line);
+    let full = |line: &str| {
+        let mut engine = filled(115 * MB, "maxmemory-policy allkeys-lru", line);
+        setting(&mut engine, &format!("MEMORY {} 0", 256 * MB));
+        engine
+    };
     let len = headroom(&full("SET k v").keyspace) / 8000 + 20;
     let push = "redis.call('RPUSH', 'list', ('x'):rep(8000))";
     let mut engine = full(&script(&format!("for i = 1, {len} do {push} end")));
@@ -176,6 +180,22 @@ fn a_read_outside_the_log_may_use_half_of_the_free_memory() {
         !run(&mut engine, "SORT_RO list ALPHA LIMIT 0 1").starts_with("-OOM")
     });
     assert_eq!(fits, [false, true]);
+}
+
+#[test]
+fn a_full_cache_makes_room_for_the_reply_to_a_script() {
+    let fill = script("for i = 1, 800 do redis.call('RPUSH', 'l', ('x'):rep(8000)) end");
+    let settings = format!("maxmemory-policy allkeys-lru maxmemory {BOUND}");
+    let take = "local all = redis.call('LRANGE', 'l', 0, -1) redis.call('DEL', 'l') return all";
+    for line in [&script(take), &script("return redis.call('LPOP', 'l', 800)")] {
+        let mut engine = filled(BOUND, &settings, &fill);
+        engine.set_level(Level::LOWEST);
+        assert!(run(&mut engine, line).contains("OOM"), "{line}");
+        engine.set_level(Level::HIGHEST);
+        let reply = run(&mut engine, line);
+        assert!(reply.len() > 800 * 8000, "{line}: {reply}");
+        check(&mut engine, "EXISTS l", ":0\r\n");
+    }
 }
 
 #[test]
@@ -255,5 +275,23 @@ fn a_script_runs_again_if_one_of_its_reads_exceeds_the_budget() {
         assert_eq!(run(&mut engine, &cleanup), ":1500\r\n", "{policy}");
         check(&mut engine, "GET runs", "$1\r\n2\r\n");
         assert_eq!(engine.stats().forced_evictions, 0);
+    }
+}
+
+#[test]
+fn a_script_that_cannot_encode_what_it_has_popped_runs_again_or_loses_nothing() {
+    let fill = script("for i = 1, 2000 do redis.call('RPUSH', 'jobs', ('x'):rep(8000)) end");
+    for policy in ["allkeys-lru", "noeviction"] {
+        for encode in ["cjson.encode(r)", "cmsgpack.pack(r)", "struct.pack('s', table.concat(r))"] {
+            let mut engine = filled(BOUND - 14 * MB, &format!("maxmemory-policy {policy}"), &fill);
+            let mut left = 2000;
+            for count in [100, 400, 1200] {
+                let pop = format!("local r = redis.call('LPOP', 'jobs', {count}) return #{encode}");
+                let reply = run(&mut engine, &script(&pop));
+                assert!(reply.starts_with(':') || count > 400, "{policy}, {pop}: {reply}");
+                left -= if reply.starts_with(':') { count } else { 0 };
+                check(&mut engine, "LLEN jobs", &format!(":{left}\r\n"));
+            }
+        }
     }
 }
