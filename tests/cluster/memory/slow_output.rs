@@ -40,7 +40,8 @@ fn start_full(layout: Layout) -> Cluster {
 fn connect(cluster: &Cluster, command: &str) -> Client {
     let mut client = cluster.client(0);
     SockRef::from(client.socket()).set_recv_buffer_size(64 << 10).unwrap();
-    client.call(command);
+    // It takes a series of small replies until a client is expected to get another.
+    (0..if command == "LPOP none" { 20 } else { 1 }).for_each(|_| drop(client.call(command)));
     client
 }
 
@@ -252,6 +253,31 @@ fn a_producer_waits_for_the_workers_that_it_wakes(layout: Layout) {
         for _ in 0..120 {
             assert_eq!(producer.call_argv(&[b"RPUSH", b"jobs", &job]), Value::Integer(1));
         }
+    });
+    assert_eq!(evicted(&cluster), 0);
+}
+
+/// The queue grows while the workers read, and needs the memory of their replies.
+#[test]
+fn slow_workers_keep_their_jobs_while_the_store_fills_up() {
+    const WORKERS: usize = 60;
+    let _permit = permit::heavy();
+    let cluster = start_full(Layout::Split);
+    let (mut producer, job) = (cluster.client(0), vec![b'j'; MB]);
+    let (reply, slow) = (&[b"$1000000\r\n", &job[..], b"\r\n"].concat(), Arc::new(()));
+    let mut push = |key: &[u8]| producer.call_argv(&[b"RPUSH", key, &job]);
+    thread::scope(|scope| {
+        for mut worker in [(); WORKERS].map(|()| connect(&cluster, "LPOP none")) {
+            if matches!(push(b"jobs"), Value::Error(_)) {
+                break;
+            }
+            let slow = Arc::downgrade(&slow);
+            worker.send_command("LPOP jobs");
+            scope.spawn(move || expect(&worker, reply, || slow.strong_count() > 0).unwrap());
+        }
+        let refusal = (0..200).map(|_| push(b"more")).find(|it| matches!(it, Value::Error(_)));
+        assert!(format!("{refusal:?}").contains("OOM"), "{refusal:?}");
+        drop(slow);
     });
     assert_eq!(evicted(&cluster), 0);
 }

@@ -135,8 +135,10 @@ impl MemoryWatch {
         self.pressure.pools = shared.ledger.pools();
         // A cache evicts instead, and must start in time.
         let is_cache = shared.apply.can_make_room.load(Ordering::Relaxed);
-        let borrowed = shared.ledger.borrowed(Pool::Clients);
-        let buffers = shared.ledger.transient().saturating_sub(borrowed);
+        // Replies to writes count like data. Taking their memory back would lose popped jobs.
+        let results = shared.net.pressure.unread_reply_bytes.load(Ordering::Relaxed) as u64;
+        let borrowed = shared.ledger.borrowed(Pool::Clients).saturating_sub(results);
+        let buffers = shared.ledger.transient().saturating_sub(borrowed + results);
         self.pressure.set_borrowed(borrowed, now_ms);
         self.pressure.excuse(if is_cache { 0 } else { buffers });
         if let Some(is_short) = self.pressure.look(now_ms) {

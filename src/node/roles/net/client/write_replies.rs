@@ -3,10 +3,13 @@
 use crate::base::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::node::memory::rule::SMALL_REPLY_BYTES;
 
+/// Fewer small replies in a row prove nothing: a worker gets them while its queue is empty.
+const SMALL_ROUNDS: u8 = 15;
+
 /// The likely size of the reply to a write that returns data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Expected {
-    /// The client has not had such a reply yet.
+    /// The client has had few such replies, and no large one.
     Guess(usize),
     Small,
     Large(usize),
@@ -28,6 +31,7 @@ impl Default for Expected {
 #[derive(Default)]
 pub(crate) struct WriteReplies {
     pub(crate) expected: Expected,
+    small_rounds: u8,
     /// The writes that return data in the current round, and the size of their large replies.
     writes: usize,
     bytes: usize,
@@ -61,10 +65,13 @@ impl WriteReplies {
     #[inline]
     pub(crate) fn end_round(&mut self) {
         if self.are_awaited() {
-            self.expected = match self.bytes > self.writes * SMALL_REPLY_BYTES {
-                true => Expected::Large(self.bytes / self.writes),
-                false => Expected::Small,
-            };
+            if self.bytes > self.writes * SMALL_REPLY_BYTES {
+                (self.expected, self.small_rounds) = (Expected::Large(self.bytes / self.writes), 0);
+            } else if self.small_rounds < SMALL_ROUNDS {
+                self.small_rounds += 1;
+            } else {
+                self.expected = Expected::Small;
+            }
             (self.writes, self.bytes) = (0, 0);
         }
     }
@@ -73,4 +80,20 @@ impl WriteReplies {
     pub(crate) fn unread_bytes(&self, sent_bytes: u64) -> usize {
         self.end.saturating_sub(sent_bytes) as usize
     }
+}
+
+#[test]
+fn only_a_series_of_small_replies_makes_a_client_small() {
+    let mut replies = WriteReplies::default();
+    let mut after = |rounds: u8, bytes: usize| {
+        for _ in 0..rounds {
+            replies.add();
+            replies.count(bytes, 0);
+            replies.end_round();
+        }
+        replies.expected
+    };
+    assert_eq!([after(SMALL_ROUNDS, 0), after(1, 0)], [Expected::default(), Expected::Small]);
+    assert_eq!([after(1, 9000), after(SMALL_ROUNDS, 0)], [Expected::Large(9000); 2]);
+    assert_eq!(after(1, 0), Expected::Small);
 }

@@ -8,9 +8,9 @@
 //! it got last time. That is reserved while the write is in flight, which spreads a burst over
 //! several passes. Those that take the most are held first, so that the others still have room:
 //!
-//! 1. Clients whose last replies were large.
+//! 1. Clients that have recently had large replies.
 //! 2. New clients, whose replies may be of any size.
-//! 3. Clients whose last replies were small, publishers, and producers of large jobs.
+//! 3. Clients that have had only small replies for a while, publishers, and producers of large jobs.
 //!
 //! They wait for as long as the readers make progress, because a reply may hold a popped job. Only
 //! messages have no such guarantee: if publishers wait for long, slow subscribers are disconnected.
@@ -173,7 +173,14 @@ fn lacking(
         _ => pressure.unread_reply_bytes.load(Relaxed),
     };
     let backlog = unread.min(pressure.output_bytes()) + in_flight;
-    let demand = Demand::Write { bytes: bytes + in_flight, backlog };
+    // The node cannot take this memory back, and a queue grows while its workers are held. So they
+    // leave as much free as they take. Small replies only leave room for a surprise.
+    let kept_free = match cause {
+        Cause::Subscribers => 0,
+        Cause::UnknownReply if bytes == 0 => backlog.min(2 * step),
+        _ => backlog - in_flight,
+    };
+    let demand = Demand::Write { bytes: bytes + in_flight + kept_free, backlog };
     (decide(&usage, demand) == Decision::Wait).then_some(bytes.max(1))
 }
 

@@ -350,10 +350,10 @@ impl ClientMemory<'_> {
         let small_sum = (limit / 2).min(env.shared.memory_usage(0).backlog_min() / 2) / nets;
         let mut is_purged = false;
         loop {
-            let [any, stalled] = [Conduct::Fast, Conduct::Stalled].map(|least| {
-                largest(&holders, small_sum, |it| (it.conduct >= least).then_some(it.bytes))
-            });
-            let slow = largest_slow(&holders, small_sum);
+            let usage = env.shared.ledger.usage(added, 0);
+            let is_dire = usage.used as u64 > usage.pools.disconnect_above();
+            let [any, slow, stalled] = [Conduct::Fast, Conduct::Slow, Conduct::Stalled]
+                .map(|least| largest(&holders, small_sum, |it| it.bytes_to_take(least, is_dire)));
             let worst = stalled.map(|_| Conduct::Stalled).or(slow.map(|_| Conduct::Slow));
             let remedy = self.remedy(added, worst.unwrap_or(Conduct::Fast));
             let remedy = remedy.filter(|it| *it >= Remedy::Stalled && any.is_some());
@@ -364,7 +364,7 @@ impl ClientMemory<'_> {
                     continue;
                 }
                 Some(Remedy::Slow) => slow,
-                Some(_) => stalled.or(slow).or(most_burdensome(&holders)),
+                Some(_) => stalled.or(slow).or(most_burdensome(&holders, is_dire)),
                 None if exceeds_setting(0, env) => largest(&holders, small_sum, |it| Some(it.size)),
                 None => None,
             };
@@ -412,6 +412,13 @@ struct Holder {
 }
 
 impl Holder {
+    /// Its memory, if it may be disconnected for a conduct of at least `least`. One that is reading
+    /// results may be only if the node could not survive otherwise.
+    fn bytes_to_take(&self, least: Conduct, is_dire: bool) -> Option<usize> {
+        let is_spared = self.has_results && self.conduct != Conduct::Stalled && !is_dire;
+        (self.conduct >= least && !is_spared).then_some(self.bytes)
+    }
+
     /// Those that have held the most for longest go first. A transfer that has only just begun may
     /// well end by itself.
     fn burden(&self) -> u64 {
@@ -463,17 +470,10 @@ fn largest(
     (bytes > SMALL_CLIENT_BYTES || sum() > small_sum).then_some(at)
 }
 
-/// Those that would lose the results of writes go last.
-fn largest_slow(holders: &[Holder], small_sum: usize) -> Option<usize> {
-    [false, true].into_iter().find_map(|takes_results| {
-        let is_taken = |it: &Holder| it.conduct >= Conduct::Slow && it.has_results <= takes_results;
-        largest(holders, small_sum, |it| is_taken(it).then_some(it.bytes))
-    })
-}
-
-fn most_burdensome(holders: &[Holder]) -> Option<usize> {
+fn most_burdensome(holders: &[Holder], is_dire: bool) -> Option<usize> {
     let rank = |it: &Holder| (it.bytes > SMALL_CLIENT_BYTES, it.burden());
-    (0..holders.len()).max_by_key(|at| rank(&holders[*at]))
+    let may_go = |at: &usize| holders[*at].bytes_to_take(Conduct::Fast, is_dire).is_some();
+    (0..holders.len()).filter(may_go).max_by_key(|at| rank(&holders[*at]))
 }
 
 fn in_use(env: &Env) -> usize {
@@ -511,16 +511,4 @@ fn disconnect(ring: &mut Ring, client: &mut Client, bytes: usize, cause: &str, e
         env.shared.clients.counters.evicted.fetch_add(1, Relaxed);
     }
     client.disconnect(ring);
-}
-
-#[test]
-fn a_slow_subscriber_goes_before_a_larger_worker() {
-    use Conduct::{Fast, Slow};
-    let holders = [(9, Fast, false), (8, Slow, true), (2, Slow, false), (1, Slow, false)].map(
-        |(megabytes, conduct, has_results)| {
-            let (connection, bytes) = (Connection::from_bits(0), megabytes << 20);
-            Holder { connection, size: bytes, bytes, conduct, transfer_ms: 0, has_results }
-        },
-    );
-    assert_eq!([4, 2, 1].map(|len| largest_slow(&holders[..len], 0)), [Some(2), Some(1), None]);
 }
