@@ -225,3 +225,41 @@ fn its_slots_move_to_a_shard_that_could_not_hold_them_plain() {
     assert!(target.number::<u64>("compressed_values") >= compressed);
     assert!(!shards.shards[0][0].log().contains("lacks the memory"), "it needed several attempts");
 }
+
+#[test]
+fn a_full_store_of_hashes_and_long_strings_comes_back_with_every_key() {
+    const STORE: &str = "--layout folded --enable-debug-command yes";
+    const KEYS: i64 = 1000;
+    let source = Cluster::listed(1, &format!("{STORE} --compress-values yes")).started();
+    let (folder, mut client) = (Scratch::folder("backups"), source.client(0));
+    source[0].wait_for_level();
+    let long = value(0).repeat(250);
+    assert_eq!(client.call(&format!("SET page {long}")), Value::ok());
+    assert_eq!(client.call(&format!("HSET entry age 1 body {long}")), Value::Integer(2));
+    let add = |key| format!("HSET k{key} name mail data {}", value(key as u64));
+    client.pipeline(&Vec::from_iter((2..KEYS).map(add))).unwrap();
+    assert_eq!(client.call("CONFIG SET maxmemory 1"), Value::ok());
+    client.wait_for("compressed_values", &KEYS.to_string());
+    let limit = client.number::<u64>("used_memory") - 1;
+    assert_eq!(client.call(&format!("CONFIG SET maxmemory {limit}")), Value::ok());
+    assert!(limit < 3 << 19 && client.call(&add(0)).text().starts_with("OOM"), "{limit}");
+
+    assert_eq!(client.call("CONFIG SET compress-values no"), Value::ok());
+    assert_eq!(client.call("HDEL entry age"), Value::Integer(1));
+    assert_eq!(client.call("DEL k2 k3"), Value::Integer(2));
+    let state = |node: &Node| {
+        let digest = node.client().call("DEBUG DIGEST").text();
+        (digest, node.number::<i64>("compressed_values"))
+    };
+    let expected = state(&source[0]);
+    assert_eq!((expected.0.len(), expected.1), (40, KEYS - 2), "{expected:?}");
+    tool(&format!("backup {folder}"), &source[0]);
+    let options = format!("{STORE} --maxmemory {limit} --load {folder}");
+    let restarted = Cluster::listed(1, &options).started();
+    restarted[0].wait_for_level();
+    wait::until_true("the cold start", LONG, || state(&restarted[0]) == expected);
+
+    assert_eq!(client.call("FLUSHALL"), Value::ok());
+    tool("restore --snapshot --keep-existing --yes", &source[0]);
+    assert_eq!(state(&source[0]), expected);
+}
