@@ -33,6 +33,8 @@ pub enum Error {
     Ended(u16),
     #[error("cannot relay the links between the nodes: {0}")]
     Relay(io::Error),
+    #[error("cannot read the values in {0}: {1}")]
+    ValueFiles(PathBuf, io::Error),
     #[error("no workload is left to measure")]
     NoWork,
     #[error("{event}: a client of port {port} got no answer after it")]

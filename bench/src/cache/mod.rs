@@ -4,12 +4,15 @@
 //! well as on order: Redis's LRU clock ticks once a second, so at full speed it would evict almost
 //! at random.
 
+mod capacity;
 mod compression;
 mod contender;
+mod kinds;
 mod mixed;
 pub mod soak;
 mod values;
 
+use std::path::PathBuf;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -70,8 +73,11 @@ pub struct Options {
     /// Memory for data in the part with values of mixed sizes, in MiB
     #[arg(long, default_value_t = 16, value_parser = between(1, 65_536))]
     mixed_megabytes: u64,
-    /// Measure only the hit ratios, the CPU time per SET, capacity and misses with mixed sizes, or
-    /// the CPU time that compression adds
+    /// Also measure compression on your own values: each file in this folder is one string
+    #[arg(long)]
+    value_files: Option<PathBuf>,
+    /// Measure only the hit ratios, the CPU time per SET, capacity and misses with mixed sizes, the
+    /// capacity for each kind of data, or the CPU time that compression adds
     #[arg(long)]
     only: Option<Part>,
     #[command(flatten)]
@@ -91,6 +97,7 @@ enum Part {
     Hits,
     Cpu,
     Mixed,
+    Capacity,
     Compression,
 }
 
@@ -106,6 +113,7 @@ impl Options {
 
 pub fn run(options: &Options) -> Result<()> {
     let peers = options.peers.find()?;
+    let kinds = kinds::all(options.value_files.as_deref())?;
     let setups = setups(options, &peers)?;
     println!("cache, {}, {}", machine::describe(), machine::date());
     if options.measures(Part::Hits) {
@@ -118,8 +126,11 @@ pub fn run(options: &Options) -> Result<()> {
     if options.measures(Part::Mixed) {
         mixed::compare(options, &peers, pattern)?;
     }
+    if options.measures(Part::Capacity) {
+        capacity::compare(options, &peers[0], &kinds)?;
+    }
     if options.measures(Part::Compression) {
-        compression::compare(options, pattern)?;
+        compression::compare(options, pattern, &kinds)?;
     }
     Ok(())
 }

@@ -80,6 +80,42 @@ pub fn record(number: u64) -> Vec<u8> {
     Generator(Generator(number).next()).record().into_bytes()
 }
 
+/// The fields and values of a session as Spring Session stores it, with JSON attributes.
+pub fn session_hash(number: u64) -> Vec<Vec<u8>> {
+    let mut generator = Generator(Generator(number).next());
+    let created = 1_800_000_000_000 + generator.below(86_400_000);
+    let accessed = created + generator.below(1_800_000);
+    strings([
+        ("creationTime", created.to_string()),
+        ("lastAccessedTime", accessed.to_string()),
+        ("maxInactiveInterval", "1800".to_owned()),
+        ("sessionAttr:context", generator.session()),
+    ])
+}
+
+/// The fields and values of a waiting BullMQ job, whose payload is a [`record`].
+pub fn job(number: u64) -> Vec<Vec<u8>> {
+    let options = r#"{"attempts":3,"backoff":{"delay":1000,"type":"exponential"}}"#;
+    strings([
+        ("name", "index-product".to_owned()),
+        ("data", Generator(Generator(number).next()).record()),
+        ("opts", options.to_owned()),
+        ("timestamp", (1_800_000_000_000 + 7 * number).to_string()),
+        ("delay", "0".to_owned()),
+        ("priority", "0".to_owned()),
+    ])
+}
+
+fn strings<const N: usize>(pairs: [(&str, String); N]) -> Vec<Vec<u8>> {
+    pairs.into_iter().flat_map(|(field, value)| [field.into(), value.into_bytes()]).collect()
+}
+
+/// About 27 kB of HTML for each of `parts`.
+pub fn page(number: u64, parts: usize) -> Vec<u8> {
+    let mut generator = Generator(Generator(number).next());
+    (0..parts).flat_map(|_| generator.page().into_bytes()).collect()
+}
+
 /// As many random bytes, like a value that its client has compressed.
 pub fn noise(number: u64) -> Vec<u8> {
     let mut generator = Generator(Generator(number).next());
