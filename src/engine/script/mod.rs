@@ -553,6 +553,10 @@ fn run(
         caller = caller_of(context, job, (flags, is_ro), (buffers, 0));
         match account.and_then(|it| run_again(&mut caller, job, (limits, seed), it)) {
             Some(next) => attempt = next,
+            // It has left too little for its result, which a cache can change.
+            None if account.is_some() && caller.context().retries_any_write() => {
+                attempt = Attempt::Exceeded(Stop::Budget);
+            }
             None => break,
         }
     }

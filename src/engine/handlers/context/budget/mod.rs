@@ -454,8 +454,8 @@ impl Context<'_> {
         Ok(())
     }
 
-    /// Checks the undo steps of a removal that frees as much only afterwards. They may take all free
-    /// memory for that moment, so that a full store can delete.
+    /// Checks the undo steps of a removal that frees as much only afterwards. They may take all
+    /// free memory for that moment, so that a full store can delete.
     #[cold]
     pub(in crate::engine) fn check_undo_of_removal(
         &self,

@@ -10,7 +10,7 @@
 //!
 //! 1. Clients that have recently had large replies.
 //! 2. New clients, whose replies may be of any size.
-//! 3. Clients that have had only small replies for a while, publishers, and producers of large jobs.
+//! 3. Clients whose replies have long been small, publishers, and producers of large jobs.
 //!
 //! They wait for as long as the readers make progress, because a reply may hold a popped job. Only
 //! messages have no such guarantee: if publishers wait for long, slow subscribers are disconnected.

@@ -184,16 +184,16 @@ fn a_read_outside_the_log_may_use_half_of_the_free_memory() {
 
 #[test]
 fn a_full_cache_makes_room_for_the_reply_to_a_script() {
-    let fill = script("for i = 1, 800 do redis.call('RPUSH', 'l', ('x'):rep(8000)) end");
     let settings = format!("maxmemory-policy allkeys-lru maxmemory {BOUND}");
     let take = "local all = redis.call('LRANGE', 'l', 0, -1) redis.call('DEL', 'l') return all";
-    for line in [&script(take), &script("return redis.call('LPOP', 'l', 800)")] {
-        let mut engine = filled(BOUND, &settings, &fill);
+    for (len, body) in [(600, take), (700, take), (800, "return redis.call('LPOP', 'l', 800)")] {
+        let fill = format!("for i = 1, {len} do redis.call('RPUSH', 'l', ('x'):rep(8000)) end");
+        let mut engine = filled(BOUND, &settings, &script(&fill));
         engine.set_level(Level::LOWEST);
-        assert!(run(&mut engine, line).contains("OOM"), "{line}");
+        assert!(run(&mut engine, &script(body)).contains("OOM"), "{len}");
         engine.set_level(Level::HIGHEST);
-        let reply = run(&mut engine, line);
-        assert!(reply.len() > 800 * 8000, "{line}: {reply}");
+        let reply = run(&mut engine, &script(body));
+        assert!(reply.len() > len * 8000, "{len}: {reply}");
         check(&mut engine, "EXISTS l", ":0\r\n");
     }
 }
