@@ -1,7 +1,8 @@
 //! Random sampling, scanning and events, shared by the hash and set commands.
 
-use std::collections::HashSet;
+use std::hash::BuildHasher;
 
+use hashbrown::HashTable;
 use smallvec::SmallVec;
 
 use super::Context;
@@ -72,9 +73,16 @@ impl Picks {
 fn draw_distinct(random: &mut Random, count: usize, len: usize) -> Vec<u32> {
     // Rejection sampling is cheap while at least two thirds of the elements remain.
     if count < len / 3 {
-        let mut seen = HashSet::with_capacity_and_hasher(count, SecretState);
-        let picks = std::iter::repeat_with(|| random.below(len) as u32);
-        return picks.filter(|it| seen.insert(*it)).take(count).collect();
+        let (mut seen, mut picks) = (HashTable::with_capacity(count), Vec::with_capacity(count));
+        let hash = |it: &u32| SecretState.hash_one(it);
+        while picks.len() < count {
+            let pick = random.below(len) as u32;
+            seen.entry(hash(&pick), |it| *it == pick, hash).or_insert_with(|| {
+                picks.push(pick);
+                pick
+            });
+        }
+        return picks;
     }
     let mut indices: Vec<u32> = (0..len as u32).collect();
     if count < len {

@@ -79,6 +79,7 @@ fn every_section_has_its_fields_in_order() {
              mem_reach mem_reach_data \
              mem_reach_log mem_reach_writes mem_reach_snapshot mem_reach_client mem_reach_program \
              compression_enabled compression_is_behind compression_dictionary_bytes \
+             compression_spare_dictionaries \
              compressed_values compressed_plain_bytes compressed_stored_bytes \
              mem_pool_state mem_pool_state_size mem_pool_clients mem_pool_clients_size \
              mem_pool_replication mem_pool_replication_size mem_pool_scratch mem_pool_scratch_size \
