@@ -5,7 +5,7 @@ resources:
 
 config:
   maxmemory-policy: allkeys-adaptive
-  # Fits two to five times as much JSON or HTML, for about twice the CPU time per request.
+  # Fits two to five times as much JSON or HTML, for at least twice the CPU time per read.
   compress-values: "yes"
   # Saves reads a round trip. Assumes that the clock rates of the machines differ by at most 10 %.
   raft.read-leases: auto
