@@ -342,8 +342,8 @@ fn described(name: &str, hosts: Vec<String>, end: u64) -> Result<CertificatePara
     certificate.not_before = time(now().saturating_sub(DAY));
     certificate.not_after = time(end);
     // The default is derived from the key, which a renewal keeps.
-    let serial = ring::rand::generate::<[u8; 16]>(&ring::rand::SystemRandom::new());
-    let serial = serial.map_err(|_| rcgen::Error::RingUnspecified)?.expose();
+    let mut serial = [0; 16];
+    aws_lc_rs::rand::fill(&mut serial).map_err(|_| rcgen::Error::RingUnspecified)?;
     certificate.serial_number = Some(rcgen::SerialNumber::from_slice(&serial));
     certificate.is_ca = IsCa::ExplicitNoCa;
     certificate.key_usages = vec![DigitalSignature];

@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use aws_lc_rs::digest;
 use pkcs8::EncryptedPrivateKeyInfo;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
@@ -26,11 +27,11 @@ pub struct Identity {
 }
 
 /// Reads files and keeps a digest of their names and contents, so that a reload can detect changes.
-pub(super) struct Files(ring::digest::Context);
+pub(super) struct Files(digest::Context);
 
 impl Files {
     pub(crate) fn new() -> Self {
-        Self(ring::digest::Context::new(&ring::digest::SHA256))
+        Self(digest::Context::new(&digest::SHA256))
     }
 
     pub(crate) fn digest(self) -> Vec<u8> {

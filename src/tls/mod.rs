@@ -45,14 +45,12 @@ pub use x509::{UserField, names};
 /// The name of the application protocol (ALPN) between nodes.
 const NODE_PROTOCOL: &[u8] = b"mayfly-node";
 
-/// The crypto provider for all sessions. `ring` has no post-quantum key exchange, but the provider
-/// that has one would add a large C library to every clean build.
+/// The crypto provider for all sessions.
 ///
-/// Most of a handshake's time goes to P-384. rustls ranks it above the faster groups for its
-/// strength, so do not remove it for speed.
-#[allow(deprecated, reason = "newer releases of rustls point to that provider")]
+/// rustls ranks the key exchange groups by strength: the post-quantum X25519MLKEM768, then P-384,
+/// then the faster ones. Do not reorder them for speed.
 fn provider() -> rustls::crypto::CryptoProvider {
-    rustls::crypto::ring::default_provider()
+    rustls::crypto::aws_lc_rs::default_provider()
 }
 
 /// Why certificates, keys or secrets cannot be used. The messages never include a password or a

@@ -12,9 +12,9 @@
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
+use aws_lc_rs::pbkdf2;
 use rcgen::{CertificateParams, KeyPair, PKCS_ED25519, PublicKeyData};
-use ring::pbkdf2;
-use rustls::crypto::ring::sign::any_eddsa_type;
+use rustls::crypto::aws_lc_rs::sign::any_eddsa_type;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::sign::CertifiedKey;
 

@@ -35,7 +35,7 @@ pub fn cargo(source: &Path, target: &Path, setting: &str) -> Command {
     command.env("CARGO_TARGET_DIR", target).current_dir(source).stdin(Stdio::null());
     // CI compiles with clippy, whose lints are not for these copies.
     command.env_remove("RUSTC_WORKSPACE_WRAPPER");
-    // `cargo test` sets these, and ring's build script reruns whenever they change.
+    // `cargo test` sets these, and a build script may rerun whenever they change.
     let prefixes = ["CARGO_MANIFEST_", "CARGO_PKG_", "OUT_DIR"];
     for (name, _) in env::vars_os() {
         if prefixes.iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {

@@ -172,6 +172,7 @@ fn every_test_that_the_table_of_failure_classes_names_exists() {
 
 /// Native code can break with a new C library, and its build script may need git or make. Before
 /// adding to this list, build on a current distribution that has only Rust and a C compiler.
+/// aws-lc-sys depends on the `cmake` crate, but runs CMake only for FIPS builds.
 #[test]
 fn only_known_packages_build_native_code() {
     let tools = ["cc", "cmake", "bindgen", "pkg-config"].map(|name| format!("\n \"{name}\","));
@@ -180,6 +181,15 @@ fn only_known_packages_build_native_code() {
     let names: Vec<_> = native.filter_map(|package| package.split('"').nth(1)).collect();
     assert_eq!(
         names,
-        ["libdeflate-sys", "libmimalloc-sys", "lua-src", "mayfly", "mlua-sys", "ring", "zstd-sys"]
+        [
+            "aws-lc-sys",
+            "cmake",
+            "libdeflate-sys",
+            "libmimalloc-sys",
+            "lua-src",
+            "mayfly",
+            "mlua-sys",
+            "zstd-sys"
+        ]
     );
 }

@@ -18,7 +18,7 @@
 
 use std::fmt;
 
-use ::ring::{hmac, rand};
+use aws_lc_rs::{hmac, rand};
 
 use super::{Links, send};
 use crate::net::frame::{Encoded, Mac, Nonce, Purpose, encode_proof};

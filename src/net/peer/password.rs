@@ -3,7 +3,7 @@
 //! Such a node has no cluster key. It logs in at a member that has dialed it, which would give its
 //! password to anyone who sends a hello. So it first answers the hello with a challenge.
 
-use ::ring::hmac;
+use aws_lc_rs::hmac;
 
 use super::Links;
 use super::key::nonce;
