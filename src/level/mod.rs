@@ -111,6 +111,9 @@ pub(crate) enum Feature {
     /// Long strings are compressed in blocks, and hashes as one value. Commands pay only for the
     /// blocks that they decode.
     StoredForms,
+    /// A write retries only the blocked clients that it can serve, so it no longer resets the idle
+    /// time of the other consumers in a group.
+    IndexedWaiters,
 }
 
 /// The Redis version whose options and results a cluster has. Scripts can store it, so changing it

@@ -53,7 +53,7 @@ pub(in crate::engine) use keys::{KeyLayout, access};
 pub(crate) use reach::{Reach, reach};
 pub use row::CommandSpec;
 pub(crate) use row::Docs;
-pub(in crate::engine) use row::{Awaited, Channels, Members, State, Timeout};
+pub(in crate::engine) use row::{Awaited, Channels, Members, Need, State, Timeout};
 pub(in crate::engine) use table::{Traits, cost, resolve_at, traits};
 pub(crate) use table::{brief, resolve, stat_count, stat_name, stat_slot};
 pub use table::{command_count, lookup, spec};

@@ -59,6 +59,8 @@ pub struct CommandSpec {
     pub(super) own_categories: Option<Categories>,
     pub(in crate::engine) awaits: Option<Awaited>,
     timeout: Option<Timeout>,
+    /// Finds the [`Need`] in the arguments of a blocked command.
+    pub(in crate::engine) need: Option<NeedFinder>,
     /// Which arguments are channel names, for ACL checks.
     pub(in crate::engine) channels: Channels,
     /// The first argument is a glob pattern, and the command may write any key that matches it.
@@ -129,6 +131,18 @@ pub(crate) enum Awaited {
     /// Entries for a consumer group, or the deletion of the group or its stream, with BLOCK.
     Group,
 }
+
+/// What a blocked command needs from a key, beyond the type that it awaits.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Need<'a> {
+    Nothing,
+    /// A list of at least this length.
+    Elements(usize),
+    /// An entry that this consumer group has not been given.
+    Undelivered(&'a [u8]),
+}
+
+type NeedFinder = for<'a> fn(&[&'a [u8]]) -> Option<Need<'a>>;
 
 /// Which arguments are channel names that require ACL permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -215,6 +229,7 @@ impl CommandSpec {
             own_categories: None,
             awaits: None,
             timeout: None,
+            need: None,
             channels: Channels::None,
             writes_by_pattern: false,
             arguments: "",
@@ -387,6 +402,12 @@ impl CommandSpec {
     pub(crate) const fn awaits(mut self, awaited: Awaited, timeout: Timeout) -> Self {
         (self.awaits, self.timeout) = (Some(awaited), Some(timeout));
         self.flags = self.flags.union(Flags::BLOCKING);
+        self
+    }
+
+    /// Narrows down which values can unblock the command, so that others do not cause a retry.
+    pub(crate) const fn needs(mut self, find: NeedFinder) -> Self {
+        self.need = Some(find);
         self
     }
 

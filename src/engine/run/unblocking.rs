@@ -1,5 +1,8 @@
 //! Retries the commands of blocked clients when one of their keys changes or their timer fires.
 
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
 use super::Engine;
 use crate::base::limits::BLOCKED_REPLY_UNCHECKED_BYTES;
 use crate::base::random::Random;
@@ -11,6 +14,7 @@ use crate::engine::keyspace::Place;
 use crate::engine::state::blocked::{Due, Waiter};
 use crate::engine::state::sessions::receipts::reply_bytes_max;
 use crate::engine::state::sharding::Route;
+use crate::level::Feature;
 use crate::numbers::Millis;
 
 impl Engine {
@@ -77,22 +81,23 @@ impl Engine {
         }
     }
 
+    /// Merges the key's queues by arrival, and drops each once the key has nothing for it. No retry
+    /// adds to the key that it is blocked on, so a dropped queue cannot become ready again.
     fn unblock_key(&mut self, place: &Place, now_ms: Millis, random: &mut Random) {
-        let (database, key) = place;
-        let mut from = 0;
-        while let Some(number) = self.replicated.waiting.next_of_key(place, from) {
-            from = number + 1;
-            // Another key may have unblocked the client already.
-            let waiter =
-                self.replicated.waiting.get(number).filter(|waiter| self.may_unblock(waiter, key));
-            if let Some(waiter) = waiter.cloned() {
-                self.retry(number, &waiter, now_ms, random);
+        let firsts = self.waiting.queues_of(place).map(|(queue, first)| Reverse((first, queue)));
+        let mut firsts: BinaryHeap<_> = firsts.collect();
+        while let Some(Reverse((number, queue))) = firsts.pop() {
+            #[cfg(test)]
+            {
+                self.local.stats.examined_waiters += 1;
             }
-            // Once the key is gone, skip its remaining clients, of which there may be many.
-            let is_gone = self.replicated.keyspace.peek(*database, key).is_none();
-            if is_gone && !self.replicated.waiting.has_group_readers() {
-                return;
+            if let Some(waiter) = self.replicated.waiting.get(number) {
+                if !self.may_unblock(waiter, &place.1) {
+                    continue;
+                }
+                self.retry(number, &waiter.clone(), now_ms, random);
             }
+            firsts.extend(self.waiting.next_in(queue, number).map(|next| Reverse((next, queue))));
         }
     }
 
@@ -197,8 +202,9 @@ impl Engine {
 
     /// Whether the key may now hold something for the client.
     fn may_unblock(&self, waiter: &Waiter, key: &[u8]) -> bool {
-        let entry = self.replicated.keyspace.peek(waiter.database, key);
-        let awaited = spec(waiter.command).awaits;
-        awaited.is_some_and(|awaited| awaited.may_be(entry.map(|entry| entry.value)))
+        let value = self.replicated.keyspace.peek(waiter.database, key).map(|entry| entry.value);
+        let is_unmet = || value.is_some_and(|value| waiter.need().is_unmet_by(value));
+        spec(waiter.command).awaits.is_some_and(|awaited| awaited.may_be(value))
+            && !(self.level().has(Feature::IndexedWaiters) && is_unmet())
     }
 }

@@ -7,6 +7,10 @@
 //! Every node removes the popped elements, and the client's node sends the reply. Timeouts use the
 //! cluster clock.
 //!
+//! A key has one [`Queue`] for each thing that its clients need, such as an entry for their
+//! consumer group. If the key has nothing for the first client of a queue, it has nothing for the
+//! others, so the cost of a write does not depend on how many clients stay blocked.
+//!
 //! Each retry first checks the permissions of the client's user. If they have been
 //! revoked, the client gets NOPERM and the data is left for the next client.
 //!
@@ -16,6 +20,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
 use super::acl::Denied;
 use super::handover::{Handover, Handovers, Taken};
 use super::script_log::ScriptDenial;
@@ -24,8 +30,8 @@ use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::pools::Kind;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::base::skew::Skew;
-use crate::engine::command::batch::{Batch, Caller};
-use crate::engine::command::{Awaited, CommandId, keys_of, spec};
+use crate::engine::command::batch::{Arguments, Batch, Caller};
+use crate::engine::command::{Awaited, CommandId, Need, keys_of, spec};
 use crate::engine::keyspace::{Keyspace, Place, SessionId};
 use crate::numbers::{MemberId, Millis};
 
@@ -105,8 +111,17 @@ pub(crate) const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOC
 #[error("ERR too many clients wait for keys")]
 pub struct TooManyBlocked;
 
-/// Invariant: `users`, `by_session`, `by_key`, `by_lock` and `deadlines` index only the entries of
-/// `waiters`. Each session has at most one waiter.
+/// The clients that need the same thing from the same key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Queue {
+    /// The key's id in `by_key`.
+    key: u64,
+    /// See [`Waiter::need_hash`].
+    need: u64,
+}
+
+/// Invariant: `users`, `by_session`, `by_key`, `queues`, `by_lock` and `deadlines` index only the
+/// entries of `waiters`. Each session has at most one waiter.
 #[derive(Debug, Default)]
 pub struct BlockedClients {
     /// Keyed by arrival order.
@@ -115,8 +130,11 @@ pub struct BlockedClients {
     users: BTreeMap<u64, SmallBytes>,
     next_number: u64,
     by_session: BTreeMap<SessionId, u64>,
-    /// Clients blocked until a key receives data.
-    by_key: BTreeMap<Place, BTreeSet<u64>>,
+    /// The keys for whose data clients are blocked, each with a node-local id.
+    by_key: BTreeMap<Place, u64>,
+    last_key_id: u64,
+    /// The clients that are blocked on those keys.
+    queues: BTreeSet<(Queue, u64)>,
     /// Clients blocked until they can acquire a lock, that is, until its key is gone.
     by_lock: BTreeMap<Place, BTreeSet<u64>>,
     deadlines: BTreeSet<(Millis, u64)>,
@@ -139,6 +157,22 @@ impl Waiter {
 
     fn is_for_lock(&self) -> bool {
         spec(self.command).awaits == Some(Awaited::Lock)
+    }
+
+    pub(in crate::engine) fn need(&self) -> Need<'_> {
+        let arguments = || self.end_and_arguments().1.iter().map(|it| &**it);
+        let find = spec(self.command).need;
+        find.and_then(|find| find(&arguments().collect::<Arguments<'_>>())).unwrap_or(Need::Nothing)
+    }
+
+    /// Identifies what the client awaits and needs, without a copy of a group's name for each key.
+    fn need_hash(&self) -> u64 {
+        let awaited = spec(self.command).awaits.map_or(u8::MAX, |it| it as u8).into();
+        match self.need() {
+            Need::Nothing => awaited,
+            Need::Elements(count) => xxh3_64_with_seed(&(count as u64).to_le_bytes(), awaited),
+            Need::Undelivered(group) => xxh3_64_with_seed(group, awaited),
+        }
     }
 
     /// The timeout deadline and the client's original arguments.
@@ -187,7 +221,7 @@ fn user_bytes(name: &[u8]) -> usize {
 }
 
 /// The footprint of blocked clients with this many accounted bytes. Each of their distinct keys has
-/// a B-tree node here, and a fourth copy in the keyspace's index.
+/// a third copy here, and a fourth in the keyspace's index.
 pub(in crate::engine) fn footprint(clients: usize, keys: usize, bytes: usize) -> usize {
     bytes + bytes / 2 + 192 * clients + 320 * keys
 }
@@ -232,10 +266,17 @@ impl BlockedClients {
         if waiter.deadline_ms != Millis::MAX {
             self.deadlines.insert((waiter.deadline_ms, number));
         }
-        let places = if waiter.is_for_lock() { &mut self.by_lock } else { &mut self.by_key };
+        let need = waiter.need_hash();
         for key in &waiter.keys {
             keyspace.begin_waiting(waiter.database, key);
-            places.entry((waiter.database, key.clone())).or_default().insert(number);
+            let place = (waiter.database, key.clone());
+            if waiter.is_for_lock() {
+                self.by_lock.entry(place).or_default().insert(number);
+            } else {
+                self.last_key_id += 1;
+                let key = *self.by_key.entry(place).or_insert(self.last_key_id);
+                self.queues.insert((Queue { key, need }, number));
+            }
         }
         self.waiters.insert(number, waiter);
     }
@@ -247,14 +288,21 @@ impl BlockedClients {
         self.group_readers -= usize::from(waiter.is_of_group());
         self.by_session.remove(&waiter.session);
         self.deadlines.remove(&(waiter.deadline_ms, number));
-        let places = if waiter.is_for_lock() { &mut self.by_lock } else { &mut self.by_key };
+        let need = waiter.need_hash();
         for key in &waiter.keys {
             keyspace.end_waiting(waiter.database, key);
             let place = (waiter.database, key.clone());
-            if let Some(numbers) = places.get_mut(&place) {
-                numbers.remove(&number);
-                if numbers.is_empty() {
-                    places.remove(&place);
+            if waiter.is_for_lock() {
+                if let Some(numbers) = self.by_lock.get_mut(&place)
+                    && numbers.remove(&number)
+                    && numbers.is_empty()
+                {
+                    self.by_lock.remove(&place);
+                }
+            } else if let Some(&key) = self.by_key.get(&place) {
+                self.queues.remove(&(Queue { key, need }, number));
+                if self.first_from(Queue { key, need: 0 }, 0).is_none() {
+                    self.by_key.remove(&place);
                 }
             }
         }
@@ -267,9 +315,21 @@ impl BlockedClients {
         }
     }
 
-    /// The number of the first client blocked on a key, starting at `from`.
-    pub(crate) fn next_of_key(&self, place: &Place, from: u64) -> Option<u64> {
-        self.by_key.get(place)?.range(from..).next().copied()
+    /// The queues of a key, each with the number of its first client.
+    pub(crate) fn queues_of(&self, place: &Place) -> impl Iterator<Item = (Queue, u64)> {
+        let first =
+            self.by_key.get(place).and_then(|&key| self.first_from(Queue { key, need: 0 }, 0));
+        std::iter::successors(first, |(queue, _)| self.first_from(*queue, u64::MAX))
+    }
+
+    /// The number of the client that follows client `number` in a queue.
+    pub(crate) fn next_in(&self, queue: Queue, number: u64) -> Option<u64> {
+        self.first_from(queue, number + 1).filter(|it| it.0 == queue).map(|it| it.1)
+    }
+
+    /// The first client from this position on, in this queue or a later one of the same key.
+    fn first_from(&self, queue: Queue, number: u64) -> Option<(Queue, u64)> {
+        self.queues.range((queue, number)..).next().copied().filter(|it| it.0.key == queue.key)
     }
 
     /// The number of the first client blocked on this lock.
@@ -282,7 +342,7 @@ impl BlockedClients {
         self.by_lock.keys()
     }
 
-    /// Whether any XREADGROUP is blocked. Such a client must be unblocked when its key is deleted.
+    /// Whether any XREADGROUP is blocked.
     pub(crate) fn has_group_readers(&self) -> bool {
         self.group_readers > 0
     }

@@ -23,6 +23,9 @@ pub struct EngineStats {
     pub(crate) total_errors: u64,
     /// Keys evicted as a last resort, regardless of their usage.
     pub(crate) forced_evictions: u64,
+    /// The blocked clients that writes have looked at, whether or not they were retried.
+    #[cfg(test)]
+    pub(crate) examined_waiters: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

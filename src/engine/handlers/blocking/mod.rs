@@ -8,7 +8,7 @@ use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::{integer, parse_float};
 use crate::engine::base::pools::Kind;
-use crate::engine::command::Awaited;
+use crate::engine::command::{Awaited, Need};
 use crate::engine::keyspace::SessionId;
 use crate::engine::state::blocked::{self, Unserved, Waiter};
 use crate::engine::state::handover::{Elements, Taken};
@@ -27,6 +27,20 @@ impl Awaited {
                 | (Self::SortedSet, Some(ValueRef::SortedSet(_)))
                 | (Self::Stream, Some(ValueRef::Stream(_)))
         )
+    }
+}
+
+impl Need<'_> {
+    /// Whether a retry would find nothing in `value`. A missing group ends the wait with an error.
+    pub(crate) fn is_unmet_by(self, value: ValueRef<'_>) -> bool {
+        match (self, value) {
+            (Self::Elements(count), ValueRef::List(list)) => list.len() < count,
+            (Self::Undelivered(group), ValueRef::Stream(stream)) => {
+                let last = stream.log.last_entry_id();
+                stream.groups.get(group).is_some_and(|group| last <= Some(group.last_id()))
+            }
+            _ => false,
+        }
     }
 }
 
@@ -143,5 +157,7 @@ pub(super) fn unblock(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<
     Ok(())
 }
 
+#[cfg(test)]
+mod scale_tests;
 #[cfg(test)]
 pub(crate) mod tests;

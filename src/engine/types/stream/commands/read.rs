@@ -12,6 +12,7 @@ use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::integer;
 use crate::engine::base::reply::{Deferred, Protocol, Reply};
 use crate::engine::base::work::Work;
+use crate::engine::command::Need;
 use crate::engine::handlers::Context;
 use crate::engine::handlers::blocking::deadline_of_millis;
 use crate::engine::state::blocked::{UNTIL, end_of_wait};
@@ -292,6 +293,12 @@ pub(super) fn timeout<'a>(args: &[&'a [u8]]) -> Option<&'a [u8]> {
 
 pub(super) fn group_timeout<'a>(args: &[&'a [u8]]) -> Option<&'a [u8]> {
     Request::parse(args, true).ok()?.block
+}
+
+/// A reader with CLAIM is retried at every change, which may bring its next claim forward.
+pub(super) fn group_need<'a>(args: &[&'a [u8]]) -> Option<Need<'a>> {
+    let request = Request::parse(args, true).ok().filter(|it| it.claim_ms.is_none())?;
+    Some(Need::Undelivered(request.reader?.0))
 }
 
 fn require_group(option: &str, of_group: bool) -> Result {

@@ -151,7 +151,7 @@ static COMMANDS: &[CommandSpec] = &[
             milliseconds:integer?='BLOCK' min-idle-time:integer?^8.4.0='CLAIM' \
             noack:token?='NOACK' streams:block='STREAMS'(key:key#0* id:string*)")
         .keys_at(&[KeySpec::streams(4)])
-        .awaits(Awaited::Group, Timeout::Option(read::group_timeout))
+        .awaits(Awaited::Group, Timeout::Option(read::group_timeout)).needs(read::group_need)
         .notifies(&["xgroup-createconsumer"])
         .amplifies().replayed().costs(Bounded(cost::claim)).sends(Parts(effects::read))
         .samples(&["GROUP 1 worker COUNT 1 STREAMS k > | XADD k {} f v", "GROUP 1 1 STREAMS k 0",

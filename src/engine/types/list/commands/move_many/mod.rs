@@ -9,7 +9,7 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::command::Cost::Metered;
 use crate::engine::command::Effect::Parts;
-use crate::engine::command::{Awaited, CommandSpec, KeySpec, Timeout, access};
+use crate::engine::command::{Awaited, CommandSpec, KeySpec, Need, Timeout, access};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::blocking::deadline_of_seconds;
 use crate::engine::types::list::{End, List};
@@ -93,6 +93,10 @@ fn blmovem(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
+fn need<'a>(arguments: &[&'a [u8]]) -> Option<Need<'a>> {
+    Some(Need::Elements(Move::parse(End::Left, End::Left, arguments.get(5..)?).ok()?.needed))
+}
+
 const KEYS: &[KeySpec] = &[KeySpec::at(1, access::TAKE), KeySpec::at(2, access::INSERT)];
 const EVENTS: &[&str] = &["lpush", "rpush", "lpop", "rpop", "del"];
 
@@ -105,7 +109,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
             right:token='RIGHT') whereto:oneof(left:token='LEFT' right:token='RIGHT') \
             timeout:double how-many:block?(selector:oneof(count:integer='COUNT' \
             exactly:integer='EXACTLY') ordering:oneof(obo:token='OBO' bulk:token='BULK'))")
-        .keys_at(KEYS).awaits(Awaited::List, Timeout::At(5))
+        .keys_at(KEYS).awaits(Awaited::List, Timeout::At(5)).needs(need)
         .notifies(EVENTS)
         .amplifies().costs(Metered).sends(Parts(effects::lmovem))
         .samples(&["k new RIGHT RIGHT 1 EXACTLY 2 BULK"]),
