@@ -7,6 +7,8 @@
 //! replies produced before the change, so a client never caches a value that has already been
 //! invalidated.
 //!
+//! The modified keys of a prefix are collected and encoded once, for all of its subscribers.
+//!
 //! Tracking is node-local: it is not part of the replicated state, digests or snapshots. As in
 //! Redis, keys are tracked regardless of database. If the modified keys are unknown or too many,
 //! the client is asked to flush its whole cache.
@@ -17,6 +19,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
+use std::sync::Arc;
 
 use indexmap::IndexMap;
 use smallvec::SmallVec;
@@ -26,6 +29,7 @@ use crate::base::hashing::SecretState;
 use crate::base::limits::{INVALIDATED_BYTES_MAX, TRACKED_KEYS_DEFAULT};
 use crate::base::random::Random;
 use crate::engine::base::bytes::SmallBytes;
+use crate::engine::base::reply::Reply;
 use crate::engine::keyspace::{Changed, SessionId};
 use crate::numbers::MemberId;
 
@@ -60,8 +64,8 @@ pub(crate) struct Invalidation {
     pub(crate) drops_all: bool,
     /// Modified keys that the client has read.
     pub(crate) keys: Vec<SmallBytes>,
-    /// Modified keys, grouped by the prefix that the client subscribed to.
-    pub(crate) by_prefix: BTreeMap<Vec<u8>, BTreeSet<SmallBytes>>,
+    /// For each prefix that the client subscribed to, the modified keys as a RESP array.
+    pub(crate) by_prefix: Vec<Arc<[u8]>>,
 }
 
 impl Invalidation {
@@ -70,14 +74,11 @@ impl Invalidation {
         *self = Self { target: self.target, drops_all: true, ..Self::default() };
     }
 
-    /// Size in bytes, as counted against queue limits.
+    /// Size in bytes, as counted against queue limits. Shared keys count in full, since they are
+    /// copied into each client's output.
     pub(crate) fn bytes(&self) -> usize {
         let of_key = |key: &SmallBytes| size_of::<SmallBytes>() + key.len();
-        let by_prefix = self.by_prefix.iter().map(|(prefix, keys)| {
-            size_of::<(Vec<u8>, BTreeSet<SmallBytes>)>()
-                + prefix.len()
-                + keys.iter().map(of_key).sum::<usize>()
-        });
+        let by_prefix = self.by_prefix.iter().map(|keys| 2 * size_of::<Arc<[u8]>>() + keys.len());
         size_of::<Self>() + self.keys.iter().map(of_key).sum::<usize>() + by_prefix.sum::<usize>()
     }
 }
@@ -88,6 +89,9 @@ pub(crate) struct Outer(Option<Subscriber>, bool);
 
 /// The clients that have read a key, in order.
 type Readers = SmallVec<[Subscriber; 1]>;
+
+/// The modified keys of a prefix. A key names a NOLOOP subscriber if nobody else has changed it.
+type Broadcast = BTreeMap<SmallBytes, Option<Subscriber>>;
 
 /// Invariant: every entry of `keys` has a reader, and `items` is the total number of readers.
 /// `prefixes` and `sessions` index `clients`.
@@ -113,6 +117,9 @@ pub(crate) struct Tracking {
     current: Option<Subscriber>,
     remembers: bool,
     gathered: BTreeMap<Subscriber, Invalidation>,
+    /// What is not in `gathered` yet, by prefix.
+    broadcasts: BTreeMap<Vec<u8>, Broadcast>,
+    /// The size of the keys in both, once for each receiver.
     gathered_bytes: usize,
 }
 
@@ -132,6 +139,7 @@ impl Default for Tracking {
             current: None,
             remembers: false,
             gathered: BTreeMap::new(),
+            broadcasts: BTreeMap::new(),
             gathered_bytes: 0,
         }
     }
@@ -158,6 +166,8 @@ impl Tracking {
     }
 
     pub(crate) fn apply(&mut self, change: Change) {
+        // Earlier changes belong to the earlier subscribers.
+        self.gather_broadcasts();
         let Change { client, terms } = change;
         let mut kept = BTreeSet::new();
         if let Some(previous) = self.clients.remove(&client) {
@@ -328,16 +338,39 @@ impl Tracking {
     }
 
     fn invalidate_prefixes(&mut self, key: &SmallBytes) {
-        let notified = prefixes_of(&self.prefixes, key).flat_map(|(prefix, clients)| {
-            let notified = clients.iter().filter(|client| !self.is_own(**client));
-            notified.map(|client| (*client, prefix.clone()))
-        });
-        for (client, prefix) in notified.collect::<Vec<_>>() {
-            let Some(invalidation) = self.gather(client) else { continue };
-            if !invalidation.drops_all {
-                let keys = invalidation.by_prefix.entry(prefix).or_default();
-                if keys.insert(key.clone()) {
-                    self.count(key);
+        let mut receivers = 0;
+        let spared = self.current.filter(|it| !self.prefixes.is_empty() && self.is_own(*it));
+        for (prefix, clients) in prefixes_of(&self.prefixes, key) {
+            let spared = spared.filter(|client| clients.contains(client));
+            let notified = clients.len() - usize::from(spared.is_some());
+            if notified == 0 {
+                continue;
+            }
+            let keys = match self.broadcasts.get_mut(prefix) {
+                Some(keys) => keys,
+                None => self.broadcasts.entry(prefix.clone()).or_default(),
+            };
+            let known = keys.entry(key.clone()).or_insert_with(|| {
+                receivers += notified;
+                spared
+            });
+            receivers += usize::from(known.take_if(|it| Some(*it) != spared).is_some());
+        }
+        self.count(key, receivers);
+    }
+
+    /// Gives the modified keys of each prefix to its subscribers.
+    fn gather_broadcasts(&mut self) {
+        for (prefix, keys) in std::mem::take(&mut self.broadcasts) {
+            let spared: BTreeSet<Subscriber> = keys.values().flatten().copied().collect();
+            let all = encode(keys.keys());
+            for client in self.prefixes.get(&prefix).cloned().unwrap_or_default() {
+                let others = keys.iter().filter(|(_, by)| **by != Some(client)).map(|it| it.0);
+                let keys = if spared.contains(&client) { encode(others) } else { all.clone() };
+                if let Some(keys) = keys
+                    && let Some(invalidation) = self.gather(client).filter(|it| !it.drops_all)
+                {
+                    invalidation.by_prefix.push(keys);
                 }
             }
         }
@@ -346,6 +379,7 @@ impl Tracking {
     /// Asks every tracking client to flush its whole cache.
     pub(crate) fn drop_all(&mut self) {
         self.forget_keys();
+        self.broadcasts.clear();
         self.gathered_bytes = 0;
         for client in self.clients.keys().copied().collect::<Vec<_>>() {
             if let Some(invalidation) = self.gather(client) {
@@ -362,12 +396,12 @@ impl Tracking {
         let Some(invalidation) = self.gather(client) else { return };
         if !invalidation.drops_all {
             invalidation.keys.push(key.clone());
-            self.count(key);
+            self.count(key, 1);
         }
     }
 
-    fn count(&mut self, key: &SmallBytes) {
-        self.gathered_bytes += size_of::<SmallBytes>() + key.len();
+    fn count(&mut self, key: &SmallBytes, receivers: usize) {
+        self.gathered_bytes += receivers * (size_of::<SmallBytes>() + key.len());
         if self.gathered_bytes > INVALIDATED_BYTES_MAX {
             self.drop_all();
         }
@@ -383,14 +417,23 @@ impl Tracking {
     /// Whether any messages are queued.
     #[inline]
     pub(crate) fn has_invalidations(&self) -> bool {
-        !self.gathered.is_empty()
+        !(self.gathered.is_empty() && self.broadcasts.is_empty())
     }
 
     /// Takes the pending invalidations of all clients.
     pub(crate) fn take_invalidations(&mut self) -> Vec<(Subscriber, Invalidation)> {
+        self.gather_broadcasts();
         self.gathered_bytes = 0;
         std::mem::take(&mut self.gathered).into_iter().collect()
     }
+}
+
+/// The keys as a RESP array, which is the same in both protocols, or `None` if there are none.
+fn encode<'a>(keys: impl Iterator<Item = &'a SmallBytes> + Clone) -> Option<Arc<[u8]>> {
+    let (count, mut reply) = (keys.clone().count(), Reply::default());
+    reply.array(count);
+    keys.for_each(|key| reply.bulk(key));
+    (count > 0).then(|| reply.buffer.into())
 }
 
 /// The entries of `prefixes` that `key` starts with, longest first. Each lookup either finds a

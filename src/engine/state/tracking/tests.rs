@@ -44,7 +44,8 @@ fn elsewhere(engine: &mut Engine, line: &str) {
     run_line(engine, Protocol::Resp2, line);
 }
 
-/// The keys invalidated for each of the two clients. `*` means a full flush.
+/// The keys invalidated for each of the two clients. Those of a prefix are in brackets, and `*`
+/// means a full flush.
 fn invalidated(engine: &mut Engine) -> [String; 2] {
     let text = |key: &SmallBytes| String::from_utf8(key.to_vec()).unwrap();
     let mut all = engine.tracking.take_invalidations();
@@ -57,9 +58,10 @@ fn invalidated(engine: &mut Engine) -> [String; 2] {
             return "*".to_owned();
         }
         let mut shown: Vec<String> = invalidation.keys.iter().map(text).collect();
-        for (prefix, keys) in invalidation.by_prefix {
-            let keys: Vec<String> = keys.iter().map(text).collect();
-            shown.push(format!("{}:{}", String::from_utf8(prefix).unwrap(), keys.join("+")));
+        for keys in invalidation.by_prefix {
+            let keys: Vec<&str> =
+                str::from_utf8(&keys).unwrap().lines().skip(2).step_by(2).collect();
+            shown.push(format!("[{}]", keys.join(" ")));
         }
         shown.join(" ")
     })
@@ -129,7 +131,7 @@ fn reads_from_before_broadcast_mode_are_ignored() {
     track(&mut engine, ONE, None);
     track(&mut engine, ONE, Some(broadcast(ONE, &["a"])));
     elsewhere(&mut engine, "MSET k 1 a1 2");
-    expect(&mut engine, "a:a1", "");
+    expect(&mut engine, "[a1]", "");
 }
 
 #[test]
@@ -253,14 +255,14 @@ fn broadcast_clients_are_notified_by_prefix_regardless_of_reads() {
     say(&mut engine, ONE, "GET c:1");
     assert_eq!(engine.tracking.key_count(), 0);
     elsewhere(&mut engine, "MSET b:1 v a:2 v c:1 v a:1 v a:2 v");
-    expect(&mut engine, "a::a:1+a:2 b::b:1", ":a:1+a:2+b:1+c:1");
+    expect(&mut engine, "[a:1 a:2] [b:1]", "[a:1 a:2 b:1 c:1]");
     track(&mut engine, ONE, Some(broadcast(ONE, &["c:"])));
     elsewhere(&mut engine, "MSET a:1 v c:1 v");
-    expect(&mut engine, "c::c:1", ":a:1+c:1");
+    expect(&mut engine, "[c:1]", "[a:1 c:1]");
     track(&mut engine, TWO, None);
     assert_eq!(engine.tracking.prefix_count(), 1);
     elsewhere(&mut engine, "DEL c:1");
-    expect(&mut engine, "c::c:1", "");
+    expect(&mut engine, "[c:1]", "");
 }
 
 #[test]
@@ -270,17 +272,45 @@ fn noloop_spares_its_own_changes_and_only_those() {
     track(&mut engine, TWO, Some(Terms { is_noloop: true, ..broadcast(TWO, &["k"]) }));
     say(&mut engine, ONE, "GET k");
     say(&mut engine, ONE, "SET k own");
-    expect(&mut engine, "", "k:k");
+    expect(&mut engine, "", "[k]");
     // The client's cached copy of its own write is now stale.
     say(&mut engine, TWO, "SET k other");
     expect(&mut engine, "k", "");
     say(&mut engine, ONE, "GET k");
     say(&mut engine, ONE, "SET k own");
     elsewhere(&mut engine, "SET k other");
-    expect(&mut engine, "k", "k:k");
+    expect(&mut engine, "k", "[k]");
     say(&mut engine, ONE, "GET k");
     say(&mut engine, ONE, "FLUSHALL");
     expect(&mut engine, "*", "*");
+}
+
+#[test]
+fn the_keys_of_a_prefix_are_encoded_once_and_counted_for_each_subscriber() {
+    let mut engine = engine();
+    for client in (0..100).map(|connection| Subscriber { stream: 0, connection }) {
+        track(&mut engine, client, Some(broadcast(client, &["k"])));
+    }
+    elsewhere(&mut engine, "MSET k1 v k2 v k1 v other v");
+    assert_eq!(engine.tracking.bytes(), 100 * 2 * (size_of::<SmallBytes>() + 2));
+    let all = engine.tracking.take_invalidations();
+    let keys = &all[0].1.by_prefix[0];
+    assert_eq!((all.len(), Arc::strong_count(keys)), (100, 100));
+    assert_eq!(**keys, *b"*2\r\n$2\r\nk1\r\n$2\r\nk2\r\n");
+}
+
+#[test]
+fn subscribers_of_one_prefix_get_only_their_part_of_its_keys() {
+    let mut engine = engine();
+    let noloop = |client| Some(Terms { is_noloop: true, ..broadcast(client, &[""]) });
+    track(&mut engine, ONE, noloop(ONE));
+    elsewhere(&mut engine, "SET early v");
+    track(&mut engine, TWO, noloop(TWO));
+    say(&mut engine, ONE, "MSET one v both v one v");
+    say(&mut engine, TWO, "MSET two v both v");
+    expect(&mut engine, "[early] [both two]", "[both one]");
+    say(&mut engine, ONE, "SET one v");
+    expect(&mut engine, "", "[one]");
 }
 
 #[test]
@@ -325,7 +355,7 @@ fn too_many_invalidations_become_a_flush() {
     }
     expect(&mut engine, "*", "*");
     elsewhere(&mut engine, "SET k v");
-    expect(&mut engine, ":k", "");
+    expect(&mut engine, "[k]", "");
 }
 
 #[test]
@@ -442,8 +472,7 @@ fn prefixes_are_added_or_replaced() {
     track(&mut engine, ONE, Some(Terms { adds_prefixes: true, ..broadcast(ONE, &["c"]) }));
     assert_eq!(engine.tracking.prefix_count(), 3);
     elsewhere(&mut engine, "MSET a1 v c1 v d1 v");
-    let (_, invalidation) = engine.tracking.take_invalidations().remove(0);
-    assert_eq!(invalidation.by_prefix.into_keys().collect::<Vec<_>>(), [b"a", b"c"]);
+    expect(&mut engine, "[a1] [c1]", "");
     track(&mut engine, ONE, Some(broadcast(ONE, &["d"])));
     assert_eq!(engine.tracking.prefix_count(), 1);
 }

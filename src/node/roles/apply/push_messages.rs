@@ -16,9 +16,6 @@ use crate::node::memory::{Charge, Ledger, Stage};
 use crate::node::shared::mail::{Exchange, Invalidations, Proposal, Push, Queued, ToNet};
 use crate::numbers::Stream;
 
-/// The B-tree nodes that an invalidation allocates for a prefix, even if it has only one key.
-const PREFIX_BYTES: usize = 1 << 10;
-
 pub(super) struct PushMessages {
     /// Per net role: the bytes that were sent to it and that it has not processed yet.
     backlog: Vec<Arc<AtomicUsize>>,
@@ -139,9 +136,7 @@ impl PushMessages {
 
     /// If the net role has fallen behind, its clients are told to flush their whole cache instead.
     fn send_invalidations_to(&self, outbox: &Outbox, net: usize, mut invalidations: Invalidations) {
-        let bytes_of = |all: &Invalidations| {
-            all.iter().map(|(_, it)| it.bytes() + it.by_prefix.len() * PREFIX_BYTES).sum::<usize>()
-        };
+        let bytes_of = |all: &Invalidations| all.iter().map(|(_, it)| it.bytes()).sum::<usize>();
         if self.would_overflow(net, bytes_of(&invalidations)) {
             invalidations.iter_mut().for_each(|(_, invalidation)| invalidation.drop_all());
         }

@@ -9,8 +9,6 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use smallvec::{SmallVec, smallvec};
-
 use crate::base::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::state::pubsub::Subscriber;
@@ -19,14 +17,12 @@ use crate::net::ring::{Connection, Ring};
 use crate::node::roles::net::client::{Client, Clients};
 use crate::node::roles::net::env::Env;
 use crate::node::roles::net::pass::Pass;
+use crate::node::roles::net::upstream::reader::{elements_of, string_of};
 use crate::node::shared::mail::node_message::NodeMessage;
 use crate::node::shared::mail::{ClientChange, Exchange, Invalidations};
 use crate::node::shared::session::Session;
 
 use super::node_messages;
-
-/// The keys of one push message.
-type Keys<'a> = SmallVec<[&'a [u8]; 1]>;
 
 /// Reports a changed tracking mode to the apply role. Must precede the client's next command.
 #[inline]
@@ -67,7 +63,7 @@ pub(crate) fn deliver(
             Some(client) if recipient == *tracker && client.session.remote_target().is_some() => {
                 forward(client, Some(invalidation), pass, env);
             }
-            Some(client) => send(ring, client, env, |reply| write(groups_of(invalidation), reply)),
+            Some(client) => send(ring, client, env, |reply| write(invalidation, reply)),
             None if invalidation.target.is_some() => report_broken(*tracker, env),
             None => {}
         }
@@ -86,9 +82,7 @@ fn forward(client: &Client, invalidation: Option<&Invalidation>, pass: &mut Pass
         pass.has_lost_client_news = true;
         return;
     }
-    let groups = invalidation.and_then(groups_of);
-    let owned = |keys: Keys<'_>| keys.into_iter().map(<[u8]>::to_vec).collect();
-    let keys = groups.map(|groups| groups.map(owned).collect());
+    let keys = invalidation.filter(|it| !it.drops_all).map(groups_of);
     let mut send = |keys| {
         let message = NodeMessage::Invalidate { tracker, target, keys };
         node_messages::send(&message, &[member], pass, env)
@@ -114,8 +108,10 @@ pub(crate) fn deliver_forwarded(
     let Some(client) = clients.get_mut(Connection::from_bits(target.connection)) else {
         return false;
     };
-    let groups = groups.map(|it| it.iter().map(|keys| keys.iter().map(Vec::as_slice).collect()));
-    send(ring, client, env, |reply| write(groups, reply));
+    send(ring, client, env, |reply| {
+        let Some(groups) = groups else { return write_flush(reply) };
+        groups.iter().for_each(|keys| write_keys(keys.iter().map(Vec::as_slice), reply));
+    });
     true
 }
 
@@ -194,21 +190,28 @@ fn push_protocol(session: &Session) -> Option<Protocol> {
     }
 }
 
-/// The keys of each push message, or `None` for a flush.
-fn groups_of(invalidation: &Invalidation) -> Option<impl Iterator<Item = Keys<'_>>> {
-    let read = invalidation.keys.iter().map(|key| smallvec![&**key]);
-    let by_prefix = invalidation.by_prefix.values();
-    let by_prefix = by_prefix.map(|keys| keys.iter().map(|key| &**key).collect());
-    (!invalidation.drops_all).then(|| read.chain(by_prefix))
+/// The keys of each push message.
+fn groups_of(invalidation: &Invalidation) -> Vec<Vec<Vec<u8>>> {
+    let read = invalidation.keys.iter().map(|key| vec![key.to_vec()]);
+    let decode = |keys| elements_of(keys).filter_map(string_of).map(<[u8]>::to_vec).collect();
+    read.chain(invalidation.by_prefix.iter().map(|keys| decode(keys))).collect()
 }
 
-fn write<'a>(groups: Option<impl Iterator<Item = Keys<'a>>>, reply: &mut Reply) {
-    let Some(groups) = groups else { return write_flush(reply) };
-    for keys in groups {
-        write_header(reply);
-        reply.array(keys.len());
-        keys.iter().for_each(|key| reply.bulk(key));
+fn write(invalidation: &Invalidation, reply: &mut Reply) {
+    if invalidation.drops_all {
+        return write_flush(reply);
     }
+    invalidation.keys.iter().for_each(|key| write_keys([&**key].into_iter(), reply));
+    for keys in &invalidation.by_prefix {
+        write_header(reply);
+        reply.buffer.extend_from_slice(keys);
+    }
+}
+
+fn write_keys<'a>(keys: impl ExactSizeIterator<Item = &'a [u8]>, reply: &mut Reply) {
+    write_header(reply);
+    reply.array(keys.len());
+    keys.for_each(|key| reply.bulk(key));
 }
 
 fn write_flush(reply: &mut Reply) {

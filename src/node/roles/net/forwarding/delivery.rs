@@ -4,7 +4,6 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::base::limits::CLIENT_OUTPUT_SOFT_BYTES;
-use crate::engine::base::bytes::SmallBytes;
 use crate::engine::state::tracking::Invalidation;
 use crate::net::ring::{Connection, Ring};
 use crate::node::roles::net::client::waits::Hold;
@@ -13,7 +12,7 @@ use crate::node::roles::net::env::Env;
 use crate::node::roles::net::features::{pubsub, tracking};
 use crate::node::roles::net::memory::window::Window;
 use crate::node::roles::net::pass::Pass;
-use crate::node::roles::net::upstream::reader::{elements_of, string_of};
+use crate::node::roles::net::upstream::reader::elements_of;
 use crate::node::shared::mail::{Push, Queued};
 use crate::numbers::{Millis, Ticket};
 
@@ -216,12 +215,11 @@ impl Forwarding {
     ) {
         let mode = clients.get(connection).and_then(|client| client.session.tracking.as_ref());
         let Some(target) = mode.map(|mode| mode.local_target()) else { return };
-        let keys = elements_of(message).skip(1).flat_map(elements_of).filter_map(string_of);
-        let mut invalidation = Invalidation { target, ..Invalidation::default() };
-        let keys_in = invalidation.by_prefix.entry(Vec::new()).or_default();
-        keys_in.extend(keys.map(SmallBytes::from));
+        let keys = elements_of(message).nth(1).filter(|keys| elements_of(keys).next().is_some());
+        let by_prefix = keys.map(Into::into).into_iter().collect();
+        let mut invalidation = Invalidation { target, by_prefix, ..Invalidation::default() };
         let backlog = &self.invalidation_bytes;
-        if keys_in.is_empty() || backlog.load(Relaxed) > CLIENT_OUTPUT_SOFT_BYTES {
+        if keys.is_none() || backlog.load(Relaxed) > CLIENT_OUTPUT_SOFT_BYTES {
             invalidation.drop_all();
         }
         let (bytes, all) = (invalidation.bytes(), vec![(env.subscriber(connection), invalidation)]);
