@@ -9,7 +9,14 @@
 //! Matching therefore takes linear time, unless a run between two stars contains special characters
 //! ([`passes`]).
 
+use std::borrow::Borrow;
+use std::collections::BTreeMap;
+use std::ops::Bound::{Included, Unbounded};
+
 use memchr::memmem;
+use smallvec::SmallVec;
+
+const SPECIAL: [u8; 4] = *b"*?[\\";
 
 /// Whether `pattern` matches all of `text`.
 pub(crate) fn glob_match(pattern: &[u8], text: &[u8]) -> bool {
@@ -23,7 +30,33 @@ pub(crate) fn glob_match_nocase(pattern: &[u8], text: &[u8]) -> bool {
 
 /// Whether `pattern` contains a special character.
 pub(crate) fn is_glob(pattern: &[u8]) -> bool {
-    pattern.iter().any(|byte| matches!(byte, b'*' | b'?' | b'[' | b'\\'))
+    pattern.iter().any(|byte| SPECIAL.contains(byte))
+}
+
+/// The entries of `patterns` that may match `text`, in order. After a pattern whose literal prefix
+/// differs from `text`, it seeks past all that differ in the same way, so it returns at most five
+/// such patterns per byte of `text`, and a few more. Each counts toward the replicated work limit.
+pub(crate) fn candidates<'a, K: Borrow<[u8]> + Ord, V>(
+    patterns: &'a BTreeMap<K, V>,
+    text: &'a [u8],
+) -> impl Iterator<Item = (&'a K, &'a V)> {
+    let mut rest = Some(patterns.range::<[u8], _>(..));
+    std::iter::from_fn(move || {
+        let found = rest.as_mut()?.next()?;
+        let pattern: &[u8] = found.0.borrow();
+        let is_same = |(own, other): &(&u8, &u8)| own == other && !SPECIAL.contains(own);
+        let common = pattern.iter().zip(text).take_while(is_same).count();
+        if pattern.get(common).is_some_and(|byte| !SPECIAL.contains(byte)) {
+            rest = (0..=common).rev().find_map(|at| {
+                let possible = SPECIAL.iter().chain(text.get(at));
+                let next = possible.filter(|byte| **byte > pattern[at]).min()?;
+                let mut start = SmallVec::<[u8; 64]>::from_slice(&text[..at]);
+                start.push(*next);
+                Some(patterns.range::<[u8], _>((Included(&start[..]), Unbounded)))
+            });
+        }
+        Some(found)
+    })
 }
 
 /// Whether `outer` certainly matches every key that `inner` selects, where a lone `*` as `inner`
@@ -278,6 +311,29 @@ mod tests {
             let expected = backtrack(&pattern, &text);
             assert_eq!(glob_match(&pattern, &text), expected, "{pattern:?} against {text:?}");
         }
+    }
+
+    #[test]
+    fn the_candidates_include_every_match() {
+        let mut random = crate::base::random::Random::new(1);
+        let mut draw = |bytes: &[u8]| -> Vec<u8> {
+            (0..random.below(5)).map(|_| bytes[random.below(bytes.len())]).collect()
+        };
+        for _ in 0..2000 {
+            let patterns: BTreeMap<_, _> = (0..40).map(|_| (draw(b"!0Aaab**?[]\\"), ())).collect();
+            let text = draw(b"!0Aaab*\\");
+            let matches = |(pattern, ()): &(&Vec<u8>, &())| glob_match(pattern, &text);
+            let found = candidates(&patterns, &text).filter(matches);
+            assert!(found.eq(patterns.iter().filter(matches)), "{text:?} in {patterns:?}");
+        }
+    }
+
+    #[test]
+    fn patterns_with_other_prefixes_are_skipped() {
+        let rooms = (0..10_000).map(|room| (format!("room:{room}:*").into_bytes(), ()));
+        let rooms: BTreeMap<_, _> = rooms.collect();
+        assert!(candidates(&rooms, b"room:4711:chat").count() <= 15);
+        assert_eq!(candidates(&rooms, b"news").count(), 1);
     }
 
     #[test]

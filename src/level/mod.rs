@@ -114,6 +114,8 @@ pub(crate) enum Feature {
     /// A write retries only the blocked clients that it can serve, so it no longer resets the idle
     /// time of the other consumers in a group.
     IndexedWaiters,
+    /// A script's PUBLISH is not charged for the patterns whose literal prefix rules them out.
+    SkippedPatterns,
 }
 
 /// The Redis version whose options and results a cluster has. Scripts can store it, so changing it

@@ -49,14 +49,14 @@ fn publish_to(
 /// is asking.
 pub(super) fn count_receivers(
     context: &mut Context<'_>,
-    (topic, channel): (Topic, &[u8]),
+    channel: (Topic, &[u8]),
     local: Option<usize>,
 ) -> Result<(), CommandError> {
     let shard = context.replicated.sharding.shard();
-    let mut matcher = context.matcher(None);
-    let all = context.replicated.directory.receivers(topic, channel, matcher.budget());
+    let (mut matcher, level) = (context.matcher(None), context.level);
+    let all = context.replicated.directory.receivers(channel, level, matcher.budget());
     let copies = shard.iter().flat_map(|it| context.replicated.directory.reachable_copies(it));
-    let elsewhere: usize = copies.map(|it| it.receivers(topic, channel, matcher.budget())).sum();
+    let elsewhere: usize = copies.map(|it| it.receivers(channel, level, matcher.budget())).sum();
     // The directory may lack some of this node's subscribers.
     context.reply.count(elsewhere + all.max(local.unwrap_or(0)));
     if local.is_none() { matcher.finish(&context.request.work) } else { Ok(()) }

@@ -3,6 +3,7 @@ use crate::engine::base::reply::Protocol;
 use crate::engine::state::pubsub::Topic;
 use crate::engine::state::pubsub::directory::{Directory, Owner, Row};
 use crate::engine::testing::{check, engine, run_line};
+use crate::level::Level;
 use crate::numbers::MemberId;
 
 /// Runs RAFT.SUBSCRIBERS as this member.
@@ -30,6 +31,22 @@ fn scripts_count_the_subscribers_of_all_members() {
     check(&mut engine, "PUBLISH news x", ":0\r\n");
     engine.subscribers.counts_cluster = true;
     check(&mut engine, "PUBLISH news x", ":5\r\n");
+}
+
+#[test]
+fn only_the_lowest_level_charges_for_patterns_with_other_prefixes() {
+    let mut directory = Directory::default();
+    let owner = Owner { member: MemberId(1), net: 0 };
+    for name in (0..1000).map(|room| format!("room:{room}:*")) {
+        directory
+            .add(Row { topic: Topic::Pattern, name: name.as_bytes(), owner, count: 1 }, usize::MAX);
+    }
+    let [lowest, highest] = [Level::LOWEST, Level::HIGHEST].map(|level| {
+        let mut budget = u64::MAX;
+        assert_eq!(directory.receivers((Topic::Channel, b"room:471:x"), level, &mut budget), 1);
+        u64::MAX - budget
+    });
+    assert!(lowest > 8000 && highest < 500, "{lowest}, {highest}");
 }
 
 #[test]

@@ -29,7 +29,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use self::forwarding::Forwarding;
-use crate::base::glob::glob_match;
+use crate::base::glob::{candidates, glob_match};
 use crate::base::limits::PUBLISHED_BYTES_MAX;
 use crate::engine::base::reply::Reply;
 use crate::numbers::Stream;
@@ -202,7 +202,7 @@ impl Subscribers {
             count += gathering.add(topic, [b"", channel, payload], subscribers);
         }
         if !is_sharded {
-            for (pattern, subscribers) in patterns {
+            for (pattern, subscribers) in candidates(patterns, channel) {
                 if glob_match(pattern, channel) {
                     let parts = [pattern, channel, payload];
                     count += gathering.add(Topic::Pattern, parts, subscribers);

@@ -18,6 +18,7 @@ use crate::base::glob;
 use crate::base::limits::{DIRECTORY_BYTES_DEFAULT, DIRECTORY_BYTES_MAX, DIRECTORY_SHARE};
 use crate::engine::base::reply::Reply;
 use crate::engine::keyspace::digest_of;
+use crate::level::{Feature, Level};
 use crate::numbers::{MemberId, Stream};
 
 /// The memory that a row takes in addition to its name.
@@ -121,14 +122,25 @@ impl Directory {
 
     /// The number of receivers of a message. Pattern matching draws on `budget`, as in
     /// [`glob::match_within`], and no more patterns are counted once that is used up.
-    pub(crate) fn receivers(&self, topic: Topic, channel: &[u8], budget: &mut u64) -> usize {
-        let mut receivers = self.subscribers(topic, channel);
-        if topic == Topic::Channel {
-            for (pattern, counts) in &self.names[Topic::Pattern as usize] {
-                receivers += if matches(pattern, channel, budget) { total(counts) } else { 0 };
+    pub(crate) fn receivers(
+        &self,
+        (topic, channel): (Topic, &[u8]),
+        level: Level,
+        budget: &mut u64,
+    ) -> usize {
+        let patterns = &self.names[Topic::Pattern as usize];
+        let mut count = |pattern: &[u8], counts| match matches(pattern, channel, budget) {
+            true => total(counts),
+            false => 0,
+        };
+        let by_pattern = match topic {
+            Topic::Pattern | Topic::Shard => 0,
+            Topic::Channel if level.has(Feature::SkippedPatterns) => {
+                glob::candidates(patterns, channel).map(|it| count(it.0, it.1)).sum()
             }
-        }
-        receivers
+            Topic::Channel => patterns.iter().map(|it| count(it.0, it.1)).sum(),
+        };
+        self.subscribers(topic, channel) + by_pattern
     }
 
     /// Answers PUBSUB. The reply is incomplete if it uses up `budget`.
