@@ -116,6 +116,8 @@ pub(crate) enum Feature {
     IndexedWaiters,
     /// A script's PUBLISH is not charged for the patterns whose literal prefix rules them out.
     SkippedPatterns,
+    /// A batch can chain a client's writes to its blocking command, and skips them if that blocks.
+    Chains,
 }
 
 /// The Redis version whose options and results a cluster has. Scripts can store it, so changing it

@@ -32,8 +32,10 @@ impl Quota {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Progress {
     pub(crate) requests: u32,
-    /// The result of the last request. All others have replied.
+    /// The result of the last request that has run. All earlier ones have replied.
     pub(crate) last: Ran,
+    /// How many of `requests` were chained to that one, and skipped because it has blocked.
+    pub(crate) skipped: u32,
 }
 
 impl Engine {
@@ -96,7 +98,9 @@ impl Engine {
             self.local.memory.measure(&mut self.replicated.keyspace, 0);
             self.limit_overshoot(data_bytes);
         }
-        Some(Progress { requests, last: waiting.map_or(Ran::Replied, Ran::Waits) })
+        let skipped = waiting.map_or(0, |_| rest.commands.skip_chained());
+        let last = waiting.map_or(Ran::Replied, Ran::Waits);
+        Some(Progress { requests: requests + skipped, last, skipped })
     }
 
     /// Like [`Engine::run_some`] for reads, but takes them back if their replies exceed `room`

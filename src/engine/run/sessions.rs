@@ -21,7 +21,7 @@ const BYTES_MAX: usize = 64 << 20;
 /// No further request of a span is recorded together with replies of this size.
 const RECORD_BYTES: usize = 16 << 10;
 
-const ONE_REQUEST: Progress = Progress { requests: 1, last: Ran::Replied };
+const ONE_REQUEST: Progress = Progress { requests: 1, last: Ran::Replied, skipped: 0 };
 
 /// The notes of the current batch that are still to come, in reverse order.
 pub(super) struct Cursor {
@@ -118,7 +118,7 @@ impl Engine {
             (reply.borrows, quota.reply_bytes) = (false, RECORD_BYTES);
         }
         let progress = self.run_some(rest, quota, reply, now_ms, random);
-        if let Some(Progress { requests, last: Ran::Waits(_) }) = progress {
+        if let Some(Progress { requests, last: Ran::Waits(_), .. }) = progress {
             self.keep_served();
             self.sharding
                 .sessions

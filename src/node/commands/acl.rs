@@ -52,6 +52,16 @@ pub(crate) fn check(
     session.user.check_sort(site, id, argv)
 }
 
+/// Whether [`check`] would log no denial, outside a transaction.
+pub(crate) fn is_permitted(
+    id: CommandId,
+    argv: Arguments<'_, '_>,
+    session: &Session,
+    view: &NodeView<'_>,
+) -> bool {
+    session.user.check_at(call_site(session.database, view), id, argv).is_ok()
+}
+
 fn call_site(database: u8, view: &NodeView<'_>) -> CallSite {
     CallSite { database, databases: view.settings.databases(), ..CallSite::default() }
 }

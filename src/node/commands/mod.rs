@@ -55,7 +55,7 @@ use crate::node::shared::mail::survey::{Scope, Survey};
 use crate::node::shared::session::{Session, is_keyword};
 use crate::node::shared::stats::report::{EngineReport, RaftReport};
 
-pub(crate) use acl::{check, check_again, deny_login, deny_script};
+pub(crate) use acl::{check, check_again, deny_login, deny_script, is_permitted};
 pub(crate) use client::{Buffers, describe, finish_survey};
 
 pub(crate) use cluster::check_mode as check_cluster_mode;

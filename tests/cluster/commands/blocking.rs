@@ -16,6 +16,8 @@ on_both_layouts!(
     the_first_to_wait_is_the_first_to_be_served_on_whatever_node,
     a_wait_ends_at_its_time,
     commands_behind_a_wait_run_after_it_and_those_of_others_meanwhile,
+    a_pipeline_stops_at_the_pop_that_blocks_and_is_checked_again,
+    pipelined_pops_run_once_across_a_leader_kill,
     a_client_that_leaves_takes_nothing_along,
     clients_are_unblocked_by_others,
     every_element_goes_to_one_consumer_across_a_leader_kill,
@@ -131,6 +133,52 @@ fn commands_behind_a_wait_run_after_it_and_those_of_others_meanwhile(layout: Lay
     ];
     for value in expected {
         assert_eq!(waiting.receive().unwrap(), value);
+    }
+}
+
+/// Sends 50 pushes, each followed by a blocking pop and an INCR of `counter`.
+fn push_and_pop(client: &mut Client, counter: &str, round: i64) {
+    let numbers = round * 50 + 1..=round * 50 + 50;
+    let lines = |it| [format!("RPUSH q {it}"), "BLPOP q 0".to_owned(), format!("INCR {counter}")];
+    let replies = |it: i64| [Value::Integer(1), pair("q", &it.to_string()), Value::Integer(it)];
+    let pipeline: Vec<String> = numbers.clone().flat_map(lines).collect();
+    assert_eq!(client.pipeline(&pipeline).unwrap(), numbers.flat_map(replies).collect::<Vec<_>>());
+}
+
+/// The first rounds let the pipeline share entries, so the later commands are in the log early.
+fn a_pipeline_stops_at_the_pop_that_blocks_and_is_checked_again(layout: Layout) {
+    let cluster = Cluster::start(layout);
+    let (mut worker, mut other) = (cluster.client(0), cluster.client(1));
+    other.call("ACL SETUSER worker on nopass +@all ~q ~n ~later");
+    assert_eq!(worker.call("AUTH worker any"), Value::ok());
+    (0..3).for_each(|round| push_and_pop(&mut worker, "n", round));
+    let lines = "RPUSH q a;BLPOP q 0;INCR n;BLPOP q 0;INCR n;INCR later;INCR never;INCR n;";
+    worker.send(lines.replace(';', "\r\n").as_bytes()).unwrap();
+    cluster[0].wait_for("blocked_clients", "1");
+    for node in 0..3 {
+        assert_eq!(cluster.client(node).call("GET n"), Value::bulk("151"));
+    }
+    other.call("ACL SETUSER worker resetkeys ~q ~n");
+    other.call("RPUSH q b");
+    let number = Value::Integer;
+    for expected in [number(1), pair("q", "a"), number(151), pair("q", "b"), number(152)] {
+        assert_eq!(worker.receive().unwrap(), expected);
+    }
+    for _ in ["later", "never"] {
+        assert!(worker.receive().unwrap().text().starts_with("NOPERM"));
+    }
+    assert_eq!(worker.receive().unwrap(), number(153));
+    assert_eq!(cluster.client(0).number::<u64>("acl_access_denied_key"), 2);
+}
+
+fn pipelined_pops_run_once_across_a_leader_kill(layout: Layout) {
+    let mut cluster = Cluster::start(layout);
+    let (leader, mut client) = (cluster.leader(), cluster.client(cluster.followers()[0]));
+    for round in 0..10 {
+        if round == 5 {
+            cluster.nodes[leader].kill();
+        }
+        push_and_pop(&mut client, "n", round);
     }
 }
 

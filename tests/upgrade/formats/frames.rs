@@ -259,6 +259,7 @@ fn samples() -> Samples {
     samples_of_heads(&mut samples);
     samples_of_the_cluster_key(&mut samples);
     samples_of_a_pause(&mut samples);
+    samples_of_a_chain(&mut samples);
     samples
 }
 
@@ -441,6 +442,13 @@ fn samples_of_the_cluster_key(samples: &mut Samples) {
     samples.frame("level 9: proof", &encode_proof(Some(bytes)));
     samples.frame("level 9: proof without a key", &encode_proof(None));
     samples.frame("level 9: password challenge", &encode_password_challenge(bytes));
+}
+
+fn samples_of_a_chain(samples: &mut Samples) {
+    let (mut batch, caller) = (Batch::default(), Caller { session: 8, protocol: Protocol::Resp2 });
+    batch.push_for(caller, lookup(b"blpop").unwrap(), 0, &[b"list", b"0"]);
+    batch.push_chained(|batch| batch.append(&batch_of("incr n")));
+    samples.payload("level 9: a chained command", &Payload::new(batch.to_archive()));
 }
 
 fn samples_of_a_pause(samples: &mut Samples) {

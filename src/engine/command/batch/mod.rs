@@ -16,6 +16,9 @@
 //! argument names the user of a script, a blocking command or a flush; and the command name was
 //! sent in upper case, which only affects how it is displayed.
 //!
+//! A *chained* command was pipelined behind a blocking one. If the command before it blocks or is
+//! skipped, it is skipped too, and its node submits it again later.
+//!
 //! An argument may be an [`Attachment`]. In that case the command is marked, the length has the
 //! `ATTACHED` bit set, and `blob` holds the attachment's id instead of its bytes.
 //!
@@ -63,17 +66,10 @@ const MARK_USER: u32 = 1 << 28;
 const MARK_CAPITALS: u32 = 1 << 29;
 /// Some arguments are attachments.
 const MARK_ATTACHED: u32 = 1 << 30;
-/// All known marks. Any other mark comes from a higher level, and the command is rejected because
-/// ignoring the mark would change its meaning.
-const MARKS_KNOWN: u32 = MARK_SESSION
-    | MARK_RESP3
-    | MARK_GROUP
-    | MARK_HIDES_USAGE
-    | MARK_USER
-    | MARK_CAPITALS
-    | MARK_ATTACHED;
+/// The command is chained to the one before it.
+const MARK_CHAINED: u32 = 1 << 31;
 /// The marks that change how a command is run.
-const MARKS_READ: u32 = (u32::MAX << 24) & !MARK_CAPITALS;
+const MARKS_READ: u32 = (u32::MAX << 24) & !(MARK_CAPITALS | MARK_CHAINED);
 
 /// Set in an argument's length if the argument is an attachment.
 const ATTACHED: u32 = 1 << 31;
@@ -225,6 +221,14 @@ impl Batch {
         self.push_marked(MARK_GROUP, head, 0, args);
         self.shape.push(count.into());
         self.append(commands);
+    }
+
+    /// Chains the one command that `push` adds to the last one. Precondition: the cluster has
+    /// `Feature::Chains`.
+    pub fn push_chained(&mut self, push: impl FnOnce(&mut Self)) {
+        let at = self.shape.len();
+        push(self);
+        self.shape[at] |= MARK_CHAINED;
     }
 
     /// Appends all commands of another batch.
@@ -386,8 +390,6 @@ pub enum BatchError {
     Shape,
     #[error("command id {0} is not in the command table")]
     UnknownCommand(u16),
-    #[error("a command has marks that are not known here")]
-    UnknownMark,
     #[error("a command has attachments, which are not here")]
     Attached,
 }
@@ -415,9 +417,6 @@ impl ArchivedBatch {
             let command = head as u16;
             if usize::from(command) >= command_count() {
                 return Err(BatchError::UnknownCommand(command));
-            }
-            if head & (u32::MAX << 24) & !MARKS_KNOWN != 0 {
-                return Err(BatchError::UnknownMark);
             }
             let argc = args.next().ok_or(BatchError::Shape)?;
             if head & MARK_USER != 0 && argc == 0 {
@@ -589,6 +588,17 @@ impl<'a> Commands<'a> {
         }
     }
 
+    /// Skips the commands that are chained to the last one, and returns their number.
+    #[cold]
+    pub(crate) fn skip_chained(&mut self) -> u32 {
+        let mut count = 0;
+        while self.shape.first().is_some_and(|head| head.to_native() & MARK_CHAINED != 0) {
+            self.skip_next();
+            count += 1;
+        }
+        count
+    }
+
     /// Moves the next `count` commands, including their transactions, to the end of `to`.
     pub(crate) fn move_next(&mut self, count: usize, to: &mut Batch) {
         let Self { shape, blob, attached } = *self;
@@ -718,15 +728,6 @@ mod tests {
         let shape = [MARK_USER, 0].map(u32_le::from_native).to_vec();
         let nameless = Batch { shape, ..Batch::default() };
         assert_eq!(ArchivedBatch::validate(&nameless.to_archive()), Err(BatchError::Shape));
-    }
-
-    #[test]
-    fn marks_of_a_later_level_are_refused() {
-        for mark in (24..32).map(|bit| 1 << bit).filter(|mark| mark & MARKS_KNOWN == 0) {
-            let shape = [mark, 0].map(u32_le::from_native).to_vec();
-            let marked = Batch { shape, ..Batch::default() };
-            assert_eq!(ArchivedBatch::validate(&marked.to_archive()), Err(BatchError::UnknownMark));
-        }
     }
 
     #[test]

@@ -36,7 +36,7 @@ const CHILD_BYTES_MIN: u64 = 2 << 20;
 /// The child's page tables take the resident size divided by this.
 const PAGE_TABLE_SHARE: u64 = 512;
 
-/// A progress report from the child: the position of an entry, and of a request within it.
+/// A progress report from the child: the position of an entry, and of a request from its end.
 type Step = [u32; 2];
 
 /// The request position for work outside of any request, such as expiry.
@@ -134,8 +134,8 @@ fn run(machine: &mut StateMachine, entry: &Entry, mut report: impl FnMut(u32)) {
     machine.apply(entry, |engine, mut commands| {
         let (mut reply, mut random) = (Reply::default(), Random::new(entry.seed));
         reply.set_bound(ReplyBound::Discard);
-        for request in 0.. {
-            report(request);
+        loop {
+            report(commands.remaining_words() as u32);
             let now_ms = engine.keyspace.steps.cluster_time(entry.at_ms);
             if engine.run_next(&mut commands, &mut reply, now_ms, &mut random).is_none() {
                 break;
@@ -184,7 +184,9 @@ fn result_of(entries: &[Entry], [position, request]: Step) -> DryRun {
     if request == NO_REQUEST {
         return DryRun::Crashed(entry.index, None);
     }
-    (0..request).for_each(|_| commands.skip_next());
+    while commands.remaining_words() > request as usize {
+        commands.skip_next();
+    }
     DryRun::Crashed(entry.index, commands.next().map(|command| Request::of(&command, &commands)))
 }
 

@@ -161,7 +161,7 @@ impl<'a> Execution<'a> {
             let (start, written) = (self.reply.buffer.len(), self.reply.written());
             self.reply.protocol = step.protocol;
             self.reply.begin_client(bytes_max);
-            let (mut left, mut waits, deferred) = (0, false, self.undone.len());
+            let (mut left, mut waits, deferred) = (0, None, self.undone.len());
             if self.engine.tracking.is_active() {
                 self.begin_client(pending.stream, step);
             }
@@ -259,11 +259,11 @@ impl<'a> Execution<'a> {
         })
     }
 
-    /// Runs the writes of a step. Returns how many are left for the next part, and whether its
-    /// client is now blocked.
-    fn write(&mut self, step: &Step, commands: &mut Prefetched<'_>) -> (u32, bool) {
+    /// Runs the writes of a step. Returns how many are left for the next part and, if its client is
+    /// now blocked, how many were skipped.
+    fn write(&mut self, step: &Step, commands: &mut Prefetched<'_>) -> (u32, Option<u8>) {
         let Self { engine, reply, now_ms, random, blocked, part_bytes, .. } = self;
-        let (mut left, mut waits) = (step.count, false);
+        let (mut left, mut waits) = (step.count, None);
         while left > 0
             && let Some(reply_bytes) = part_bytes.checked_sub(reply.written())
         {
@@ -272,11 +272,10 @@ impl<'a> Execution<'a> {
                 return (0, waits);
             };
             left -= ran.requests;
-            // A blocking command is its client's last in the pass, since the net role stops parsing
-            // there.
+            // Only chained commands follow a blocking one, so this ends the client's last step.
             if let Ran::Waits(session) = ran.last {
                 blocked.push((session, step.connection, engine.take_blocked_command()));
-                waits = true;
+                waits = Some(ran.skipped as u8);
             }
         }
         (left, waits)

@@ -28,7 +28,7 @@ use crate::node::shared::identity::Identity;
 pub(super) struct Fixture {
     pub(crate) role: NetRole,
     pub(crate) ring: OwnedRing,
-    to_raft: flume::Receiver<ToRaft>,
+    pub(crate) to_raft: flume::Receiver<ToRaft>,
     pub(crate) to_apply: flume::Receiver<ToApply>,
     pub(crate) connection: Connection,
     /// The client's end of the connection, which is never read.
@@ -78,7 +78,7 @@ impl Fixture {
         Self { role, ring, to_raft, to_apply, connection, _client: client }
     }
 
-    fn client(&mut self) -> &mut Client {
+    pub(crate) fn client(&mut self) -> &mut Client {
         self.role.clients.get_mut(self.connection).unwrap()
     }
 

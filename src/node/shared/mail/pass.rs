@@ -306,14 +306,23 @@ pub(crate) struct Segment {
     /// The client is blocked on its last command, which has no reply yet and is not counted in
     /// `steps`.
     pub(crate) waits: bool,
+    /// The number of commands that were chained behind that one, and have not run.
+    pub(crate) skipped: u8,
     /// It has large replies that could not have been parked.
     pub(crate) is_forced: bool,
 }
 
 impl Segment {
-    /// Adds the replies to a step.
+    /// Adds the replies to a step. `waits` has the number of skipped commands if it has blocked.
     #[inline]
-    pub(crate) fn push(segments: &mut Vec<Self>, step: &Step, len: usize, cut: bool, waits: bool) {
+    pub(crate) fn push(
+        segments: &mut Vec<Self>,
+        step: &Step,
+        len: usize,
+        cut: bool,
+        waits: Option<u8>,
+    ) {
+        let (waits, skipped) = (waits.is_some(), waits.unwrap_or(0));
         let (connection, steps) = (step.connection, u32::from(!waits));
         match segments.last_mut() {
             Some(last) if last.connection == connection => {
@@ -321,8 +330,17 @@ impl Segment {
                 last.len += len;
                 last.cut |= cut;
                 last.waits |= waits;
+                last.skipped |= skipped;
             }
-            _ => segments.push(Self { connection, steps, len, cut, waits, is_forced: false }),
+            _ => segments.push(Self {
+                connection,
+                steps,
+                len,
+                cut,
+                waits,
+                skipped,
+                is_forced: false,
+            }),
         }
     }
 }

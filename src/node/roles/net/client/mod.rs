@@ -2,6 +2,7 @@
 
 pub(super) mod arrival;
 pub(super) mod backlog;
+mod chain;
 pub(super) mod pace;
 pub(super) mod partial_argument;
 pub(super) mod pending_exec;
@@ -28,6 +29,7 @@ use crate::numbers::{Millis, Ticket};
 
 use self::arrival::Redirected;
 use self::backlog::Backlog;
+use self::chain::Chain;
 use self::pace::PaceRecord;
 use self::partial_argument::{CRLF_BYTES, PartialArgument};
 use self::pending_exec::PendingExec;
@@ -94,6 +96,7 @@ pub(crate) struct Client {
     /// The last pass in which it had independent reads, and the number of their steps.
     pub(crate) independent: (Ticket, u32),
     pub(crate) window: PipelineWindow,
+    pub(crate) chain: Chain,
     pub(crate) waiting: HoldState,
     /// The slot that it waits for under [`Cause::SlotMoving`].
     pub(crate) awaited_slot: u16,
@@ -247,6 +250,7 @@ impl Client {
             outstanding: 0,
             independent: Default::default(),
             window: PipelineWindow::default(),
+            chain: Chain::default(),
             waiting: HoldState::default(),
             awaited_slot: 0,
             redirected: None,

@@ -170,6 +170,11 @@ impl PipelineWindow {
         self.reply_bytes += bytes;
     }
 
+    /// The size of the replies since the last reset.
+    pub(crate) fn reply_bytes(&self) -> usize {
+        self.reply_bytes
+    }
+
     /// Resizes the window by the mean size of the recent replies. Precondition: all `sent` commands
     /// of the client are answered.
     #[inline]

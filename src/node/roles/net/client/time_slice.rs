@@ -146,8 +146,9 @@ pub(crate) fn check(
         }
         _ => return Ok(()),
     };
-    // A blocking command ends the round by itself.
-    if !client.window.slice.has_room(kinds) && !spec.may_block(argv) {
+    // A blocking command ends the round by itself, unless it is chained to another.
+    let ends_round = || spec.may_block(argv) && *client.hold() != Hold::Blocking;
+    if !client.window.slice.has_room(kinds) && !ends_round() {
         if is_script_read || client.session.transaction.is_none() && !spec.changes(argv) {
             client.window.slice.round.has_excess_reads = true;
             client.window.defer_reads(ticket);

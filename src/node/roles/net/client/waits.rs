@@ -34,7 +34,7 @@ pub(crate) enum Hold {
     Suspended(Wait),
     /// A transaction with local commands waits for the engine to run its other commands.
     Exec,
-    /// The last command may block, like BLPOP. Once it does, `session.is_blocked` is set.
+    /// A command in flight may block, like BLPOP. Once it does, `session.is_blocked` is set.
     Blocking,
     /// The client has too many unread replies.
     OutputBackpressure,

@@ -115,9 +115,13 @@ impl CommandStats {
         argv: &[&[u8]],
         env: &Env,
     ) {
-        if request_bytes >= self.large_request_bytes {
+        if self.is_large(request_bytes) {
             log_command(LogKind::LargeRequest, request_bytes as u64, session, argv, env);
         }
+    }
+
+    pub(crate) fn is_large(&self, request_bytes: usize) -> bool {
+        request_bytes >= self.large_request_bytes
     }
 
     /// Logs the commands of this role's clients that were slow in the engine or had large replies.

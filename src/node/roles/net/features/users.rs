@@ -161,6 +161,12 @@ impl Users {
         commands::check(command_id(argv[0]), argv, session, &self.view(env)).err()
     }
 
+    /// Unlike [`Self::denial`], this leaves no trace in ACL LOG.
+    pub(crate) fn permits(&self, session: &Session, argv: &[&[u8]], env: &Env) -> bool {
+        !session.is_restricted
+            || commands::is_permitted(command_id(argv[0]), argv, session, &self.view(env))
+    }
+
     /// Checks a transaction again at EXEC, since permissions may have changed after its commands
     /// were queued. As in Redis, each denied command gets an error and the others run.
     #[inline]

@@ -203,6 +203,26 @@ impl Gate {
         Ok(action)
     }
 
+    /// Whether a write may enter the pass behind a blocking command. If not, it is decided on again
+    /// later, so the checks that record a refusal must not see it now.
+    pub(crate) fn admits_chained(
+        &mut self,
+        client: &mut Client,
+        request: Request<'_>,
+        context: Context<'_>,
+    ) -> bool {
+        let (Request { id, spec, argv, .. }, env) = (request, context.env);
+        matches!(spec.handler, Handler::Engine(_))
+            && spec.is_write()
+            && spec.changes(argv)
+            && !spec.may_lock()
+            && !(self.is_disrupted(env) || client.redirected.is_some())
+            && !self.sharding.is_foreign(id, argv)
+            && context.users.permits(&client.session, argv, env)
+            && check_client(client, context.pass, context.waits, env).is_ok()
+            && matches!(self.decide(client, request, context), Ok(Action::Submit))
+    }
+
     /// Whether all requests must pass [`Self::check_disruptions`].
     #[inline(always)]
     fn is_disrupted(&self, env: &Env) -> bool {

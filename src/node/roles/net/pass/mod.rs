@@ -236,6 +236,25 @@ impl Pass {
         self.assign(client, source, env);
     }
 
+    /// Chains a write to the client's last command, which must be the last in this pass.
+    pub(crate) fn add_chained(&mut self, client: &mut Client, request: Request<'_>, env: &Env) {
+        let Request { id, spec, argv, .. } = request;
+        let (called, database) = (Called::by(argv[0], id), client.session.database);
+        let may_block = spec.may_block(argv);
+        self.writes.push_chained(|writes| {
+            if may_block {
+                let sender = (client.register_caller(), &client.session.user.name[..]);
+                writes.push_blocking(sender, called, database, &argv[1..]);
+            } else {
+                writes.push_of(client.session.sender(spec), called, database, &argv[1..]);
+            }
+        });
+        if may_block || spec.gives_data() {
+            self.expect_write_reply(client);
+        }
+        self.assign(client, Source::Entry, env);
+    }
+
     /// Pushes a command that may block. It names even an unrestricted user, who may lose
     /// permissions while the client is blocked.
     pub(crate) fn push_blocking(

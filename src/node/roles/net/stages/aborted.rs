@@ -32,7 +32,7 @@ pub(crate) fn replies(
                 }
             }
         }
-        Segment::push(&mut segments, step, reply.buffer.len() - start, false, false);
+        Segment::push(&mut segments, step, reply.buffer.len() - start, false, None);
     }
     let (bytes, lent, undone, published) = (reply.buffer, Vec::new(), Vec::new(), None);
     Replies { given_up: true, bytes, lent, segments, undone, published, pending }

@@ -261,6 +261,10 @@ impl NetRole {
         // The invalidations that the client has missed must precede these replies.
         tracking::send_owed_flush(ring, client, env);
         match client.hold() {
+            Hold::Blocking if blocks || client.outstanding == 0 => {
+                let ran = client.end_chain(blocks.then_some(segment.skipped));
+                (0..ran).for_each(|_| self.pass.count_processed());
+            }
             Hold::Exec if !cut => return self.on_exec_reply(ring, connection, &replies.to_bytes()),
             Hold::Suspended(Wait::Sync(request)) if !cut => {
                 let request = request.clone();

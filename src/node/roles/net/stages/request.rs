@@ -17,7 +17,7 @@ use crate::net::resp::{Arguments, Limits, Parsed, parse};
 use crate::net::ring::{Connection, Ring};
 use crate::node::roles::net::NetRole;
 use crate::node::roles::net::client::verdict::{Halt, Request};
-use crate::node::roles::net::client::waits::Reason;
+use crate::node::roles::net::client::waits::{Hold, Reason};
 use crate::node::roles::net::client::{Client, Closing};
 use crate::node::roles::net::gate::{self, Action};
 use crate::node::roles::net::memory::pool::ADMITTED_BYTES_MIN;
@@ -60,6 +60,9 @@ impl NetRole {
                 Ok(None) => break,
                 Err(reason) => self.waits.park(client, reason, &self.env),
             }
+        }
+        if consumed < input.len() && matches!(client.hold(), Hold::Blocking) {
+            self.chain_writes(ring, client, &input[consumed..], &mut found);
         }
         if seals {
             sealing::seal(client, &mut self.pass);

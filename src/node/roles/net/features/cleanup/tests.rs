@@ -33,6 +33,7 @@ impl Fixture {
             len: reply.len(),
             cut: false,
             waits,
+            skipped: 0,
             is_forced: false,
         };
         let is_asked = pending.steps.iter().any(|step| step.connection == connection);
