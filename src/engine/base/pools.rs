@@ -284,7 +284,7 @@ impl Pools {
     }
 
     /// Above this, memory is *exhausted*: pools shrink even if they are within their sizes, and a
-    /// cache refuses writes too.
+    /// cache holds its writers, or at last refuses them.
     pub(crate) fn shed_above(self) -> u64 {
         self.limit - self.margin() / 2
     }

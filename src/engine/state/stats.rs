@@ -18,6 +18,8 @@ pub struct EngineStats {
     pub(crate) histograms: Histograms,
     pub(crate) timing: Timing,
     pub(crate) total_commands: u64,
+    /// The calls of commands that may pop data, also within scripts and transactions.
+    pub(crate) pops: u64,
     /// Keyed by error code, the first word of the reply.
     pub errors: BTreeMap<String, u64>,
     pub(crate) total_errors: u64,

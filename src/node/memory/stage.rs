@@ -11,7 +11,7 @@ pub(crate) enum Stage {
     Tight,
     /// A cache shrinks, and other data stops growing.
     Short,
-    /// Pools shrink even within their sizes, and a cache refuses writes too.
+    /// Pools shrink even within their sizes, and a cache stops taking writes too.
     Exhausted,
     /// The node applies only deletions, and then nothing, if its memory still grows.
     Critical,

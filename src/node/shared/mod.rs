@@ -85,7 +85,7 @@ impl Shared {
     pub(crate) fn is_out_of_memory(&self) -> bool {
         self.raft.is_short_of_memory.load(Ordering::Relaxed)
             && (!self.apply.can_make_room.load(Ordering::Relaxed)
-                || self.raft.is_memory_exhausted.load(Ordering::Relaxed))
+                || self.raft.stays_exhausted.load(Ordering::Relaxed))
     }
 
     /// The error that PING returns instead of PONG, if any. The usual Redis health probes know

@@ -2,7 +2,7 @@
 
 use std::io::Read;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::thread;
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use crate::memory::pacing::launch_behind;
 use crate::permit;
 use crate::process::peak_anonymous_memory;
 use crate::wait::{self, LONG};
+use crate::writers::alongside;
 
 permit::exclusive!(on_both_layouts: a_full_cache_takes_requests_of_a_quarter_of_its_size);
 
@@ -109,6 +110,29 @@ fn a_pipeline_of_short_requests_with_large_results_runs_in_order(layout: Layout)
         check_peaks(&cluster);
         check_same_digests(&cluster, &cluster.all());
     }
+}
+
+/// Each of the results exhausts the node's memory until the evicted keys are returned to the system.
+#[test]
+fn other_writers_wait_for_a_large_result_and_are_not_refused() {
+    let _permit = permit::heavy();
+    let (cluster, bound) = full_cache(1, Layout::Split, "--maxmemory 170mb", 20_000);
+    let (node, is_over, len) = (&cluster[0], AtomicBool::new(false), bound as i64 / 3);
+    let write = |mut client: Client| {
+        while !is_over.load(Relaxed) {
+            assert_eq!(client.call("SET small value"), Value::ok(), "{}", node.log());
+        }
+    };
+    alongside(&is_over, vec![node.client()], write, || {
+        let mut client = node.client();
+        for round in ["first", "second", "third"] {
+            node.wait_for("mem_is_short", "no");
+            assert_eq!(client.call(&format!("SETRANGE large {len} x")), Value::Integer(len + 1));
+            assert_eq!(client.call("DEL large"), Value::Integer(1));
+            fill(&mut client, round, bound / 2, 20_000);
+        }
+    });
+    check_peaks(&cluster);
 }
 
 /// A backup would keep the keys that are evicted for a large result, so one of the two must fail.

@@ -282,6 +282,42 @@ fn slow_workers_keep_their_jobs_while_the_store_fills_up() {
     assert_eq!(evicted(&cluster), 0);
 }
 
+/// The last workers are held until the earlier ones count as stalled.
+#[test]
+fn workers_that_stop_reading_keep_their_jobs_and_do_not_hold_up_the_others() {
+    let _permit = permit::heavy();
+    let cluster = start_full(Layout::Split);
+    let (mut producer, job) = (cluster.client(0), vec![b'j'; MB]);
+    let script = "EVAL return(redis.call('LPOP',KEYS[1])) 1 jobs";
+    let transaction = "MULTI; LINDEX jobs 0; DEL jobs; EXEC";
+    let kinds = [("LPOP jobs", 0), ("BLPOP jobs 0", 0), (script, 0), (transaction, 3)];
+    let mut workers = Vec::new();
+    for (commands, earlier_replies) in kinds.repeat(7) {
+        assert_eq!(producer.call_argv(&[b"RPUSH", b"jobs", &job]), Value::Integer(1));
+        let mut worker = connect(&cluster, "PING");
+        worker.send(&Vec::from_iter(commands.split("; ").flat_map(encode_line))).unwrap();
+        producer.wait_for_reply("LLEN jobs", &Value::Integer(0));
+        workers.push((worker, earlier_replies));
+    }
+    for (mut worker, earlier_replies) in workers {
+        (0..earlier_replies).for_each(|_| drop(worker.receive()));
+        let reply = worker.receive().unwrap();
+        let parts = if let Value::Array(parts) = reply { parts } else { vec![reply] };
+        assert!(parts.contains(&Value::Bulk(job.clone())));
+    }
+    assert_eq!(evicted(&cluster), 0);
+}
+
+#[test]
+fn clients_that_stop_reading_are_disconnected_if_their_writes_have_removed_nothing() {
+    let _permit = permit::heavy();
+    let cluster = start_full(Layout::Split);
+    let (request, _) = &large_transaction(&mut cluster.client(0));
+    let mut stalled = [(); 60].map(|()| connect(&cluster, "LPOP none"));
+    stalled.iter_mut().for_each(|it| it.send(request).unwrap());
+    wait::until_true("a disconnect", LONG, || evicted(&cluster) > 0);
+}
+
 /// A copy for each subscriber would take 130 MB.
 fn a_burst_reaches_every_subscriber(layout: Layout) {
     let _permit = permit::heavy();

@@ -296,6 +296,12 @@ impl CommandSpec {
         }
     }
 
+    /// Whether the command may remove data of which its request's reply then has the only copy.
+    pub(super) fn may_pop(&self) -> bool {
+        let keeps = |it: &KeySpec| it.access.is_none_or(|it| !it.contains(KeyAccess::DELETE));
+        self.is_write() && (self.gives_data() || !self.for_each_key_spec(keeps))
+    }
+
     /// Calls `visit` with each key specification while it returns true. Returns whether it always
     /// did.
     #[inline]

@@ -63,6 +63,7 @@ pub(in crate::engine) struct Traits {
     pub(crate) is_heavy: bool,
     /// Whether the node must make room before a call. A script makes room as it goes.
     pub(crate) may_allocate: bool,
+    pub(crate) may_pop: bool,
     pub(crate) key_layout: KeyLayout,
 }
 
@@ -118,6 +119,7 @@ fn traits_of(
             cost,
             is_heavy,
             may_allocate: (is_heavy || !spec.is_brief && !spec.is_write()) && !spec.runs_script(),
+            may_pop: spec.may_pop(),
             key_layout: KeyLayout::of(spec),
         });
         stats.extend(spec.shown_subcommands().iter().map(|subcommand| (*spec, Some(subcommand))));

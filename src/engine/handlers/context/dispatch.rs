@@ -223,6 +223,7 @@ impl Context<'_> {
         self.local.stats.commands[usize::from(traits.stat_slot(command.arguments.first()))]
             .calls += 1;
         self.local.stats.total_commands += 1;
+        self.local.stats.pops += u64::from(traits.may_pop);
     }
 
     #[inline(always)]

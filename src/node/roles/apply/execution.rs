@@ -162,6 +162,7 @@ impl<'a> Execution<'a> {
             self.reply.protocol = step.protocol;
             self.reply.begin_client(bytes_max);
             let (mut left, mut waits, deferred) = (0, None, self.undone.len());
+            let pops = self.engine.stats().pops;
             if self.engine.tracking.is_active() {
                 self.begin_client(pending.stream, step);
             }
@@ -195,15 +196,16 @@ impl<'a> Execution<'a> {
             let cut =
                 bytes > bytes_max || (self.reply.is_exhausted() && pending.reply_bytes_max > 0);
             Segment::push(&mut self.segments, step, self.reply.buffer.len() - start, cut, waits);
+            let segment = self.segments.last_mut().expect("invariant: it was just added");
+            segment.has_popped |= self.engine.stats().pops != pops;
             if left > 0 || self.undone.len() > deferred {
                 *begun = Some(Step { count: left, ..*step }).filter(|_| left > 0);
                 // The step has some of its replies, but must not count as answered.
-                self.segments.last_mut().expect("invariant: it was just added").steps -= 1;
+                segment.steps -= 1;
             }
             if bytes > SMALL_REPLY_BYTES {
                 if !may_park(pending, steps.len()) {
-                    forced_bytes += bytes;
-                    self.segments.last_mut().expect("invariant: it was added").is_forced = true;
+                    (forced_bytes, segment.is_forced) = (forced_bytes + bytes, true);
                 }
                 if self.reply.buffer.len() > buffer_bytes {
                     break;

@@ -141,7 +141,7 @@ impl Reclaimer {
         let pools = core.shared.ledger.pools();
         core.shared.ledger.make_room(expected_bytes as usize, Bound::Process(pools.shed_above()));
         let in_use = gauge::measure();
-        // This starts early, because a cache refuses writes once its memory is exhausted.
+        // This starts early, because a cache stops taking writes once its memory is exhausted.
         let threshold = pools.shed_above().saturating_sub(expected_bytes.max(pools.step()));
         if in_use <= threshold {
             self.retry_above = 0;

@@ -447,3 +447,23 @@ fn a_burst_of_unknown_replies_takes_several_passes_and_does_not_hold_small_ones(
         assert_eq!(env.shared.net.pressure.paused_bytes.load(Relaxed), 0, "nobody is to blame");
     }
 }
+
+#[test]
+fn a_new_client_waits_with_those_that_take_large_replies_only_if_it_names_their_key() {
+    let ledger = Ledger::with_gauge(256 << 20, || 200 << 20);
+    let mut fixture = Fixture::with_ledger(Settings::default(), ledger);
+    let new = Expected::default();
+    assert_eq!(cause_of_hold(&mut fixture, new, b"LPOP videos\r\n"), None);
+    let NetRole { gate, clients, env, .. } = &mut fixture.role;
+    gate.output.count_reply(&fixture.ring, clients.iter_mut().last().unwrap(), 24 << 20, env);
+    env.shared.net.pressure.unsent_bytes.store(24 << 20, Relaxed);
+    for (expected, request, cause) in [
+        (new, "BLMPOP 0 1 videos LEFT\r\n", Some(Cause::LargeReply)),
+        (Expected::Small, "EVAL return 1 videos\r\n", Some(Cause::LargeReply)),
+        (new, "MULTI\r\nINCR n\r\nLPOP videos\r\nEXEC\r\n", Some(Cause::LargeReply)),
+        (new, "LPOP mails\r\n", None),
+        (Expected::Small, "EVAL return 0\r\n", None),
+    ] {
+        assert_eq!(cause_of_hold(&mut fixture, expected, request.as_bytes()), cause, "{request}");
+    }
+}

@@ -9,6 +9,7 @@ use super::member::MemberState;
 use crate::engine::base::ceiling::MemoryReport;
 use crate::engine::base::pools::Pool;
 use crate::node::memory::rule::CACHE_SHARE;
+use crate::node::memory::rule::timers::STALL_MS;
 use crate::node::memory::{DataCap, Limits, Pressure, gauge};
 use crate::node::shared::Shared;
 use crate::node::shared::status::ApplyStatus;
@@ -30,6 +31,7 @@ pub(super) struct MemoryWatch {
     idleness: Idleness,
     /// While memory is short: when the cores are next asked to return freed memory.
     next_return_ms: Millis,
+    exhausted_since_ms: Option<Millis>,
     /// The node was leaking at the last tick. Other nodes take writes until they are told so.
     has_seen_leak: bool,
 }
@@ -42,6 +44,7 @@ impl MemoryWatch {
             ceded_bytes: 0,
             idleness: Idleness::default(),
             next_return_ms: 0,
+            exhausted_since_ms: None,
             has_seen_leak: false,
         }
     }
@@ -56,7 +59,7 @@ impl MemoryWatch {
             return MemoryReport::LEAKING;
         }
         let data = shared.apply.data_bytes.load(Ordering::Relaxed) as u64;
-        let is_futile = self.data_cap.has_failed(&self.pressure, data)
+        let is_futile = self.data_cap.has_failed(&self.pressure, data) && shared.is_out_of_memory()
             || shared.apply.waits_for_memory.load(Ordering::Relaxed);
         let cap =
             self.data_cap.bytes().into_iter().chain(self.cap_for_buffers(shared, for_joins)).min();
@@ -135,10 +138,10 @@ impl MemoryWatch {
         self.pressure.pools = shared.ledger.pools();
         // A cache evicts instead, and must start in time.
         let is_cache = shared.apply.can_make_room.load(Ordering::Relaxed);
-        // Replies to writes count like data. Taking their memory back would lose popped jobs.
-        let results = shared.net.pressure.unread_reply_bytes.load(Ordering::Relaxed) as u64;
-        let borrowed = shared.ledger.borrowed(Pool::Clients).saturating_sub(results);
-        let buffers = shared.ledger.transient().saturating_sub(borrowed + results);
+        // Popped data counts as data until its client has read it.
+        let popped = shared.net.pressure.popped_bytes.load(Ordering::Relaxed) as u64;
+        let borrowed = shared.ledger.borrowed(Pool::Clients).saturating_sub(popped);
+        let buffers = shared.ledger.transient().saturating_sub(borrowed + popped);
         self.pressure.set_borrowed(borrowed, now_ms);
         self.pressure.excuse(if is_cache { 0 } else { buffers });
         if let Some(is_short) = self.pressure.look(now_ms) {
@@ -168,6 +171,9 @@ impl MemoryWatch {
         if !shared.raft.is_memory_exhausted.swap(is_exhausted, Ordering::Relaxed) && is_exhausted {
             log::warn!("memory is exhausted; shedding buffers. In use: {}", shared.ledger);
         }
+        self.exhausted_since_ms = self.exhausted_since_ms.or(Some(now_ms)).filter(|_| is_exhausted);
+        let stays_exhausted = self.exhausted_since_ms.is_some_and(|it| now_ms >= it + STALL_MS);
+        shared.raft.stays_exhausted.store(stays_exhausted, Ordering::Relaxed);
         let [data, planned] = [&shared.apply.data_bytes, &shared.apply.planned_bound]
             .map(|bytes| bytes.load(Ordering::Relaxed) as u64);
         self.data_cap.reclaiming_bytes = shared.apply.reclaiming_bytes();

@@ -20,6 +20,10 @@ pub(crate) struct ClientPressure {
     /// bounds, and exact only while memory is tight.
     pub(crate) unread_reply_bytes: Arc<AtomicUsize>,
     pub(crate) unread_push_bytes: Arc<AtomicUsize>,
+    /// The output of the clients that have yet to read what they have popped, and the part of that
+    /// whose clients make no progress, as of the last surveys.
+    pub(crate) popped_bytes: Arc<AtomicUsize>,
+    pub(crate) stuck_bytes: Arc<AtomicUsize>,
     /// The replies that parked reads need, and those that resubmitted reads have been granted.
     pub(crate) parked_bytes: Arc<AtomicUsize>,
     pub(crate) granted_bytes: Arc<AtomicUsize>,
@@ -73,9 +77,10 @@ impl ClientPressure {
         self.eviction.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The output that has yet to reach a socket.
+    /// The output that is worth waiting for: it will reach a socket, or be dropped with its client.
     pub(crate) fn output_bytes(&self) -> usize {
-        self.undelivered_bytes.load(Relaxed) + self.unsent_bytes.load(Relaxed)
+        let unsent = self.unsent_bytes.load(Relaxed).saturating_sub(self.stuck_bytes.load(Relaxed));
+        self.undelivered_bytes.load(Relaxed) + unsent
     }
 }
 

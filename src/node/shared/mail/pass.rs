@@ -310,6 +310,8 @@ pub(crate) struct Segment {
     pub(crate) skipped: u8,
     /// It has large replies that could not have been parked.
     pub(crate) is_forced: bool,
+    /// Its writes may have removed what they return.
+    pub(crate) has_popped: bool,
 }
 
 impl Segment {
@@ -340,6 +342,7 @@ impl Segment {
                 waits,
                 skipped,
                 is_forced: false,
+                has_popped: false,
             }),
         }
     }

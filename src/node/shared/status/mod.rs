@@ -58,6 +58,8 @@ pub(crate) struct RaftStatus {
     pub(crate) is_short_of_memory: AtomicBool,
     /// It is so short that even a cache must not grow.
     pub(crate) is_memory_exhausted: AtomicBool,
+    /// That has lasted too long for the writers of a cache to wait.
+    pub(crate) stays_exhausted: AtomicBool,
     /// This node is so far behind the majority that it refuses requests.
     pub(crate) is_stale: AtomicBool,
     /// The leader applies no entries for lack of memory.
@@ -99,6 +101,7 @@ impl Default for RaftStatus {
             clock_jumps: AtomicU64::new(0),
             is_short_of_memory: AtomicBool::new(false),
             is_memory_exhausted: AtomicBool::new(false),
+            stays_exhausted: AtomicBool::new(false),
             is_leader_out_of_memory: AtomicBool::new(false),
             is_stale: AtomicBool::new(false),
             is_busy: AtomicBool::new(false),

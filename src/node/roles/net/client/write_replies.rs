@@ -1,6 +1,8 @@
-//! Predicts the size of the replies to a client's writes from its previous ones.
+//! Tracks the replies to a client's writes: how large the next will be, and which are unread.
 
+use super::Client;
 use crate::base::limits::CLIENT_OUTPUT_SOFT_BYTES;
+use crate::net::ring::Ring;
 use crate::node::memory::rule::SMALL_REPLY_BYTES;
 
 /// Fewer small replies in a row prove nothing: a worker gets them while its queue is empty.
@@ -37,6 +39,10 @@ pub(crate) struct WriteReplies {
     bytes: usize,
     /// The position in the client's output at which the last of those replies ends.
     end: u64,
+    /// The same for the last reply of any size that may contain popped data.
+    popped_end: u64,
+    /// The hash of the key from which it has last asked for data while memory was tight.
+    pub(crate) source: u64,
 }
 
 impl WriteReplies {
@@ -79,6 +85,20 @@ impl WriteReplies {
     /// How much output the client has to read until it has all large replies.
     pub(crate) fn unread_bytes(&self, sent_bytes: u64) -> usize {
         self.end.saturating_sub(sent_bytes) as usize
+    }
+}
+
+impl Client {
+    /// Call this before sending it `len` bytes that may contain popped data.
+    #[inline]
+    pub(crate) fn note_popped(&mut self, ring: &Ring, len: usize) {
+        let queued = ring.queued_bytes(self.connection) + len;
+        self.window.writes.popped_end = ring.sent_bytes(self.connection) + queued as u64;
+    }
+
+    pub(crate) fn has_unread_pops(&self, ring: &Ring) -> bool {
+        self.window.writes.popped_end > ring.sent_bytes(self.connection)
+            && ring.queued_bytes(self.connection) > 0
     }
 }
 

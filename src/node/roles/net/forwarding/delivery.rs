@@ -149,6 +149,10 @@ impl Forwarding {
         let (plain, mut context) = self.context(ring, client, env);
         plain.run(&mut context, if is_exec { usize::MAX } else { limit }, &mut output);
         let written = output.len();
+        // Only the other shard knows whether a script or transaction has really popped anything.
+        if written > 0 && client.window.writes.are_awaited() {
+            client.note_popped(ring, written);
+        }
         let Some(plain) = &mut client.plain else { return };
         if is_exec && written > 0 {
             plain.exec_reply.append(&mut std::mem::take(&mut output));

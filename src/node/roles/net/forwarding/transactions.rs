@@ -77,6 +77,9 @@ impl Forwarding {
         env: &Env,
     ) -> bool {
         client.session.note_queued_caching(&transaction.asides);
+        if transaction.writes && transaction.gives_data {
+            client.window.writes.add();
+        }
         let expected_bytes = client.window.expected_with_next();
         let (plain, context) = self.context(ring, client, env);
         let (session, topology) = (context.session, &context.forwarding.topology);

@@ -5,19 +5,22 @@
 //! [rule](crate::node::memory::rule) holds the writes that would add to it. All others run.
 //!
 //! The size of a reply is unknown until its write has run, so each client is expected to get what
-//! it got last time. That is reserved while the write is in flight, which spreads a burst over
-//! several passes. Those that take the most are held first, so that the others still have room:
+//! it got last time, or what another has just got from the same key. That is reserved while the
+//! write is in flight, which spreads a burst over several passes. Those that take the most are held
+//! first, so that the others still have room:
 //!
-//! 1. Clients that have recently had large replies.
+//! 1. Clients that are expected to get large replies.
 //! 2. New clients, whose replies may be of any size.
 //! 3. Clients whose replies have long been small, publishers, and producers of large jobs.
 //!
-//! They wait for as long as the readers make progress, because a reply may hold a popped job. Only
-//! messages have no such guarantee: if publishers wait for long, slow subscribers are disconnected.
+//! They wait for as long as the readers make progress. If publishers wait for long, slow
+//! subscribers are disconnected.
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::engine::command::{Categories, CommandSpec, Forward, spec};
+use rapidhash::v3::rapidhash_v3;
+
+use crate::engine::command::{Categories, CommandSpec, Forward, keys_of, spec};
 use crate::net::ring::Ring;
 use crate::node::memory::rule::{Decision, Demand, SMALL_REPLY_BYTES, decide};
 use crate::node::roles::net::client::verdict::{Request, Verdict};
@@ -34,6 +37,9 @@ pub(crate) const CAUSES: [Cause; 4] =
 /// Unread output is measured from this many steps below the ceiling, and while writes are held.
 const WATCHED_STEPS: usize = 4;
 
+/// How many keys with large replies are remembered.
+const SOURCES: usize = 32;
+
 #[derive(Default)]
 pub(crate) struct Output {
     /// Writes need no check while the replies that they are expected to get are smaller in all.
@@ -41,8 +47,8 @@ pub(crate) struct Output {
     /// This role's parts of the node's unread replies to writes, and of its unread push messages.
     replies: Option<Queued<()>>,
     pushes: Option<Queued<()>>,
-    /// The largest of those replies. New clients are likely to want the same.
-    largest_bytes: usize,
+    /// The latest of those replies: the hash of the key that each came from, and its size.
+    sources: [(u64, usize); SOURCES],
     /// What the first client of each queue needs, so that the `pool` applies its remedies.
     demands: [Option<Queued<()>>; CAUSES.len()],
 }
@@ -64,18 +70,25 @@ impl Output {
         env: &Env,
     ) -> Verdict {
         let effects = Effects::of(client, request, env).filter(|_| !is_exempt(client, env));
-        let Some(Effects { gives_data, publishes, feeds }) = effects else { return Ok(()) };
-        let step = env.shared.ledger.pools().step() as usize;
-        let guess = Expected::guess(self.largest_bytes.min(step));
-        if let expected @ Expected::Guess(_) = &mut client.window.writes.expected {
-            *expected = guess;
+        let Some(Effects { source, publishes, feeds }) = effects else { return Ok(()) };
+        let largest = self.sources.iter().map(|(_, bytes)| *bytes).max().unwrap_or(0);
+        let guess = Expected::guess(largest.min(env.shared.ledger.pools().step() as usize));
+        if let Some(source) = source {
+            let writes = &mut client.window.writes;
+            writes.source = source;
+            writes.expected = match (writes.expected, self.sources[source as usize % SOURCES]) {
+                (own @ Expected::Large(_), _) => own,
+                (_, (hash, bytes)) if hash == source => Expected::Large(bytes),
+                (Expected::Guess(_), _) => guess,
+                (Expected::Small, _) => Expected::Small,
+            };
         }
         let lacks = |cause| !has_room(cause, client, pass, env);
         let must_queue = |cause| waits.has_earlier(cause) || lacks(cause);
         let cause = match client.window.writes.expected {
             _ if publishes && must_queue(Cause::Subscribers) => Cause::Subscribers,
             _ if feeds && must_queue(Cause::Workers) => Cause::Workers,
-            _ if !gives_data => return Ok(()),
+            _ if source.is_none() => return Ok(()),
             Expected::Large(_) if must_queue(Cause::LargeReply) => Cause::LargeReply,
             Expected::Guess(_) if must_queue(Cause::UnknownReply) => Cause::UnknownReply,
             Expected::Small if lacks(Cause::UnknownReply) => {
@@ -96,7 +109,8 @@ impl Output {
         client.window.writes.count(len, ring.sent_bytes(client.connection) + queued as u64);
         let bytes = self.replies.as_ref().map_or(0, Queued::bytes) + len;
         self.replies = Some(Queued::new((), bytes, &env.shared.net.pressure.unread_reply_bytes));
-        self.largest_bytes = self.largest_bytes.max(len);
+        let source = client.window.writes.source;
+        self.sources[source as usize % SOURCES] = (source, len);
         self.unchecked_bytes = self.unchecked_bytes.saturating_sub(len);
     }
 
@@ -118,7 +132,9 @@ impl Output {
         };
         self.replies = Some(Queued::new((), replies, &pressure.unread_reply_bytes));
         self.pushes = Some(Queued::new((), pushes, &pressure.unread_push_bytes));
-        self.largest_bytes = if replies == 0 { 0 } else { self.largest_bytes };
+        if replies == 0 {
+            self.sources = Default::default();
+        }
         let unread = [&pressure.unread_reply_bytes, &pressure.unread_push_bytes];
         let unread = unread[0].load(Relaxed).max(unread[1].load(Relaxed));
         self.unchecked_bytes =
@@ -160,7 +176,7 @@ fn lacking(
     env: &Env,
 ) -> Option<usize> {
     let (usage, pressure) = (env.shared.ledger.usage(0, 0), &env.shared.net.pressure);
-    let step = usage.pools.step() as usize;
+    let (step, stuck) = (usage.pools.step() as usize, pressure.stuck_bytes.load(Relaxed));
     let (bytes, in_flight) = match (cause, client.window.writes.expected) {
         // Their output is about as large as their requests.
         (Cause::Subscribers | Cause::Workers, _) => (pass.unanswered_write_bytes() as usize, 0),
@@ -170,14 +186,16 @@ fn lacking(
     };
     let unread = match cause {
         Cause::Subscribers => pressure.unread_push_bytes.load(Relaxed),
-        _ => pressure.unread_reply_bytes.load(Relaxed),
+        _ => pressure.unread_reply_bytes.load(Relaxed).saturating_sub(stuck),
     };
     let backlog = unread.min(pressure.output_bytes()) + in_flight;
-    // The node cannot take this memory back, and a queue grows while its workers are held. So they
-    // leave as much free as they take. Small replies only leave room for a surprise.
+    // The node may be unable to take this memory back, and a queue grows while its workers are
+    // held. So they leave as much free as they take, half of which new clients may use. Small
+    // replies only leave room for a surprise.
     let kept_free = match cause {
         Cause::Subscribers => 0,
         Cause::UnknownReply if bytes == 0 => backlog.min(2 * step),
+        Cause::UnknownReply => (backlog - in_flight) / 2,
         _ => backlog - in_flight,
     };
     let demand = Demand::Write { bytes: bytes + in_flight + kept_free, backlog };
@@ -204,7 +222,8 @@ fn unread_bytes(ring: &Ring, clients: &Clients) -> (usize, usize) {
 /// The output that a request may cause once it is in the log.
 #[derive(Default)]
 struct Effects {
-    gives_data: bool,
+    /// If it returns data, the hash of the first key that it takes that from.
+    source: Option<u64>,
     publishes: bool,
     /// It may hand large elements to blocked clients.
     feeds: bool,
@@ -216,8 +235,10 @@ impl Effects {
         const QUEUES: Categories =
             Categories::LIST.union(Categories::SORTEDSET).union(Categories::STREAM);
         let (Request { spec: own, argv, .. }, mut effects) = (request, Self::default());
-        let mut add = |it: &CommandSpec, bytes: usize| {
-            effects.gives_data |= it.gives_data();
+        let mut add = |it: &CommandSpec, arguments: &[&[u8]], bytes: usize| {
+            if it.gives_data() {
+                effects.source.get_or_insert_with(|| source_of(it, arguments));
+            }
             effects.publishes |= it.forward == Forward::Message;
             effects.feeds |= bytes > SMALL_REPLY_BYTES
                 && it.is_write()
@@ -227,15 +248,25 @@ impl Effects {
                     > 0;
         };
         match &client.session.transaction {
-            None if own.may_block(argv) => effects.gives_data = !own.may_lock(),
-            None if own.changes(argv) => add(own, request.bytes),
+            None if own.may_block(argv) => {
+                effects.source = (!own.may_lock()).then(|| source_of(own, &argv[1..]));
+            }
+            None if own.changes(argv) => add(own, &argv[1..], request.bytes),
             Some(queued)
                 if own.forward == Forward::Exec && (queued.writes || client.session.watches) =>
             {
-                queued.commands.commands().for_each(|it| add(spec(it.id), queued.bytes()));
+                let commands = queued.commands.commands();
+                commands.for_each(|it| add(spec(it.id), &it.arguments, queued.bytes()));
             }
             _ => return None,
         }
         Some(effects)
     }
+}
+
+/// The hash of a command's first key, or of its script if it names none.
+fn source_of(spec: &CommandSpec, arguments: &[&[u8]]) -> u64 {
+    let argv = [&[spec.name.as_bytes()], arguments].concat();
+    let at = keys_of(spec, &argv).first().copied().unwrap_or(1);
+    rapidhash_v3(argv.get(at).unwrap_or(&argv[0]))
 }

@@ -4,8 +4,10 @@
 //!   window is never zero, so writers keep moving even while a large backlog is evicted.
 //! - While this node or any voter is short of memory, writes are also limited to a *quota* per
 //!   tick. That gives eviction and defragmentation time to lower the resident memory.
+//! - While this node's memory is exhausted, as it may be just after a large write, the quota is
+//!   zero. If that lasts, writes that add data are refused instead.
 //!
-//! A writer is therefore held only until a pass is answered or a tick ends, and then takes its turn
+//! A writer is usually held only until a pass is answered or a tick ends, and then takes its turn
 //! in order of arrival. Reads and the node's own proposals are never held.
 
 use std::sync::atomic::Ordering::Relaxed;
@@ -63,6 +65,8 @@ impl Throttle {
             && !shared.apply.is_any_voter_short.load(Relaxed)
         {
             self.quota = None;
+        } else if shared.raft.is_memory_exhausted.load(Relaxed) && !shared.is_out_of_memory() {
+            self.quota = Some(Quota { end_bytes: 0, renewal_ms: 0 });
         } else if self.quota.is_none_or(|quota| now_ms >= quota.renewal_ms) {
             let free = shared.raft.memory_headroom.load(Relaxed) as u64;
             let bytes = free.min(shared.ledger.pools().margin()) / QUOTA_SHARE / nets;

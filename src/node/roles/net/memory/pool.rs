@@ -68,6 +68,8 @@ pub(crate) struct ClientsPool {
     /// Its parts of the node's totals of these names.
     draining: Option<Queued<()>>,
     displacing: Option<Queued<()>>,
+    popped: Option<Queued<()>>,
+    stuck: Option<Queued<()>>,
     /// The pool has an excess, and no client is worth disconnecting.
     is_full: bool,
 }
@@ -88,6 +90,8 @@ impl ClientsPool {
             paused_ms: 0,
             draining: None,
             displacing: None,
+            popped: None,
+            stuck: None,
             is_full: false,
         }
     }
@@ -324,9 +328,17 @@ impl ClientMemory<'_> {
             }
             slow += if conduct >= Conduct::Slow && bytes > FREE_BYTES { bytes } else { 0 };
             let transfer_ms = client.transfer_ms(env.now.monotonic_ms);
-            let has_results = client.window.writes.unread_bytes(ring.sent_bytes(connection)) > 0;
-            holders.push(Holder { connection, size, bytes, conduct, transfer_ms, has_results });
+            let has_popped = client.has_unread_pops(ring);
+            holders.push(Holder { connection, size, bytes, conduct, transfer_ms, has_popped });
         }
+        let popped = |least: Conduct, size: fn(&Ring, Connection) -> usize| {
+            let holders = holders.iter().filter(|it| it.has_popped && it.conduct >= least);
+            holders.map(|it| size(ring, it.connection)).sum::<usize>()
+        };
+        let allocated = popped(Conduct::Fast, Ring::allocated_bytes).min(pool.charge.bytes());
+        pool.popped = Some(Queued::new((), allocated, &pressure.popped_bytes));
+        let stuck = popped(Conduct::Stalled, Ring::queued_bytes);
+        pool.stuck = Some(Queued::new((), stuck, &pressure.stuck_bytes));
         let before = pool.displacing.as_ref().map_or(0, Queued::bytes);
         // Several clients may share a buffer.
         let displacing = slow.min(if is_pressed { pool.charge.bytes() } else { before });
@@ -407,16 +419,15 @@ struct Holder {
     bytes: usize,
     conduct: Conduct,
     transfer_ms: Millis,
-    /// It has yet to read large replies to writes, which it could not ask for again.
-    has_results: bool,
+    /// Its output may hold the only copy of some data.
+    has_popped: bool,
 }
 
 impl Holder {
-    /// Its memory, if it may be disconnected for a conduct of at least `least`. One that is reading
-    /// results may be only if the node could not survive otherwise.
+    /// Its memory, if it may be disconnected for a conduct of at least `least`. One that has popped
+    /// data may be only if the node, and that data with it, would be lost otherwise.
     fn bytes_to_take(&self, least: Conduct, is_dire: bool) -> Option<usize> {
-        let is_spared = self.has_results && self.conduct != Conduct::Stalled && !is_dire;
-        (self.conduct >= least && !is_spared).then_some(self.bytes)
+        (self.conduct >= least && (is_dire || !self.has_popped)).then_some(self.bytes)
     }
 
     /// Those that have held the most for longest go first. A transfer that has only just begun may

@@ -250,6 +250,9 @@ impl NetRole {
         if segment.is_forced && client.window.writes.are_awaited() {
             self.gate.output.count_reply(ring, client, replies.len(), env);
         }
+        if segment.has_popped && client.window.writes.are_awaited() {
+            client.note_popped(ring, replies.len());
+        }
         if blocks {
             client.set_blocked(true, env);
             match client.closing {
@@ -370,6 +373,7 @@ impl NetRole {
                 if reply.len() > SMALL_REPLY_BYTES {
                     self.gate.output.count_reply(ring, &mut client, reply.len(), &self.env);
                 }
+                client.note_popped(ring, reply.len());
                 client.window.writes.end_round();
                 client.end_hold();
                 self.write(ring, &mut client, reply);

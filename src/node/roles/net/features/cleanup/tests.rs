@@ -35,6 +35,7 @@ impl Fixture {
             waits,
             skipped: 0,
             is_forced: false,
+            has_popped: false,
         };
         let is_asked = pending.steps.iter().any(|step| step.connection == connection);
         let segments = is_asked.then_some(segment).into_iter().collect();
