@@ -11,28 +11,23 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::throttle::{PACED_WINDOW_BYTES_MIN, QUOTA_SHARE, WINDOW_BYTES_MIN, submits_write};
-use crate::base::limits::TICK_MS;
+use super::limiter::{Limiter, QUOTA_SHARE, WINDOW_BYTES_MIN};
+use super::throttle::{PACED_WINDOW_BYTES_MIN, submits_write};
 use crate::engine::base::bytes::is_word;
 use crate::node::roles::net::client::Client;
 use crate::node::roles::net::client::verdict::{Request, Verdict};
 use crate::node::roles::net::client::waits::{Cause, Waits};
 use crate::node::roles::net::env::Env;
 use crate::node::roles::net::pass::Pass;
-use crate::numbers::Millis;
-
-/// A large write overdraws the quota. The next one waits for at most this many ticks.
-const DEBT_TICKS_MAX: u64 = 100;
 
 #[derive(Default)]
 pub(crate) struct Compression {
-    /// `None` unless values are compressed.
-    window: Option<u64>,
+    /// It has a window if values are compressed, and a quota while the leader is behind. One value
+    /// can take the leader many ticks.
+    limiter: Limiter<100>,
     covers_all_writes: bool,
-    /// `None` unless the leader is behind.
-    quota: Option<u64>,
-    spent: u64,
-    renewed_ms: Millis,
+    /// The bytes of all such writes so far.
+    written: u64,
     /// The bytes of such writes since none was in flight, and [`Pass::written_bytes`] at the last.
     burst: u64,
     burst_end: u64,
@@ -43,7 +38,7 @@ impl Compression {
     #[inline]
     pub(crate) fn refresh(&mut self, env: &Env) {
         match env.shared.apply.plain_room.load(Relaxed) {
-            usize::MAX => self.window = None,
+            usize::MAX => self.limiter.window = None,
             room => self.follow(room as u64, env),
         }
     }
@@ -51,19 +46,18 @@ impl Compression {
     #[cold]
     fn follow(&mut self, room: u64, env: &Env) {
         let (apply, room) = (&env.shared.apply, room / env.mailboxes.nets.len() as u64);
-        self.window = Some((room / 2).max(WINDOW_BYTES_MIN));
+        self.limiter.window = Some((room / 2).max(WINDOW_BYTES_MIN));
         self.covers_all_writes = apply.is_store_filling.load(Relaxed);
         let quota = (room / QUOTA_SHARE).max(PACED_WINDOW_BYTES_MIN);
-        self.quota = apply.is_compression_behind.load(Relaxed).then_some(quota);
-        let ticks = env.now.monotonic_ms.saturating_sub(self.renewed_ms) / TICK_MS;
-        self.renewed_ms += ticks * TICK_MS;
-        let debt = self.quota.map_or(0, |quota| self.spent.min(DEBT_TICKS_MAX * quota));
-        self.spent = debt.saturating_sub(ticks.saturating_mul(quota));
+        match apply.is_compression_behind.load(Relaxed) {
+            true => self.limiter.renew_quota(quota, self.written, env.now.monotonic_ms),
+            false => self.limiter.end_quota(),
+        }
     }
 
     #[inline]
     pub(crate) fn is_active(&self) -> bool {
-        self.window.is_some()
+        self.limiter.window.is_some()
     }
 
     /// Other writers must not fill the window, or a load could starve.
@@ -74,9 +68,7 @@ impl Compression {
     }
 
     pub(crate) fn has_room(&self, pass: &Pass) -> bool {
-        self.window.is_none_or(|window| {
-            self.in_flight(pass) < window && self.quota.is_none_or(|it| self.spent < it)
-        })
+        !self.limiter.is_exhausted(|| (self.in_flight(pass), self.written))
     }
 
     /// Precondition: it [is active](Self::is_active).
@@ -103,7 +95,7 @@ impl Compression {
             return Ok(());
         }
         let bytes: u64 = argv.iter().map(|it| it.len() as u64).sum();
-        self.spent += bytes;
+        self.written += bytes;
         (self.burst, self.burst_end) = (self.in_flight(pass) + bytes, pass.written_bytes());
         Ok(())
     }
