@@ -2,11 +2,13 @@
 
 use std::cell::RefCell;
 use std::fmt;
+use std::sync::Once;
 
 use zstd::zstd_safe::{self, CCtx, CParameter, DCtx, DDict};
 
-/// Higher levels take twice the time for a few percent.
-const LEVEL: i32 = 1;
+/// Level 1 encodes up to half as fast again, but indexes only a part of a dictionary, and its
+/// frames are 6 to 10 % longer. Higher levels take twice the time, and gain only on some data.
+const LEVEL: i32 = 3;
 
 thread_local! {
     /// Holds no state between frames, but is too large to create for each.
@@ -95,7 +97,8 @@ impl Encoder {
 
 /// A dictionary of up to `bytes_max` bytes, unless there are too few samples.
 pub(crate) fn train(samples: &[&[u8]], bytes_max: usize) -> Option<Vec<u8>> {
-    return_large_blocks();
+    static TUNED: Once = Once::new();
+    TUNED.call_once(return_large_blocks);
     let lens = Vec::from_iter(samples.iter().map(|sample| sample.len()));
     let mut dictionary = vec![0; bytes_max];
     let len = zstd_safe::train_from_buffer(&mut dictionary[..], &samples.concat(), &lens).ok()?;

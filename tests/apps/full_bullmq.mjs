@@ -1,5 +1,5 @@
-// BullMQ: a store is so full of compressed jobs that it has no room to expand even one. Workers
-// must finish all of them, also through a failover.
+// BullMQ: compressed jobs have filled a store beyond its limit, where a Redis would let no worker
+// take one. Workers must finish all of them, also through a failover.
 
 import { randomBytes } from "node:crypto";
 
@@ -21,23 +21,27 @@ run(async () => {
   };
   await waitUntil("the highest level", async () => (await info("raft_level")) >= 9);
 
-  // Every other job is kept, with its result.
+  // Every other job is kept, with its result. Some are delayed, or have a priority.
   const add = (number) => {
     const token = randomBytes(300).toString("hex");
-    return queue.add("job", { token, text: text(token) }, { removeOnComplete: number % 2 === 0 });
+    const options = [{}, { delay: 1 }, { priority: 1 }][number % 3];
+    const removeOnComplete = number % 2 === 0;
+    return queue.add("job", { token, text: text(token) }, { removeOnComplete, ...options });
   };
   await Promise.all(range(JOBS).map(add));
+  const size = () => info("used_memory");
   await redis.config("SET", "maxmemory", 1);
   await waitUntil("compression", async () => (await info("compressed_values")) >= JOBS);
-  // Above the limit, no worker can take a job, as in Redis.
-  const limit = (await info("used_memory")) + TEXT_BYTES / 2;
-  await redis.config("SET", "maxmemory", limit);
-  assert(JOBS * TEXT_BYTES > 5 * limit);
+  // It is still above the limit when all jobs are done.
+  const full = await size();
+  await redis.config("SET", "maxmemory", Math.floor(full / 4));
+  await assert.rejects(add(JOBS), /OOM/);
 
   // Nothing compresses a job again if a worker expands it.
   await redis.config("SET", "compress-values", "no");
   const done = new Set();
-  const work = async (job) => {
+  const work = async (job, token) => {
+    assert.equal(await job.extendLock(token, 30_000), 1);
     assert.equal(job.data.text, text(job.data.token));
     return job.id;
   };
@@ -49,6 +53,6 @@ run(async () => {
   await waitUntil("all jobs", () => done.size === JOBS);
   const kept = await queue.getCompleted(0, -1);
   assert(kept.length === JOBS / 2 && kept.every((job) => job.returnvalue === job.id));
-  assert((await info("used_memory")) < limit);
+  assert((await size()) < full);
   await worker.close();
 });

@@ -19,12 +19,15 @@ use crate::engine::command::{
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::Incident;
 use crate::engine::handlers::context::budget::account::Account;
-use crate::engine::handlers::context::budget::request_share;
+use crate::engine::handlers::context::budget::{request_share, takes_job};
 use crate::engine::handlers::context::database_limit;
 use crate::engine::handlers::context::rollback::Failure;
 use crate::engine::handlers::context::time::write_time;
 use crate::engine::keyspace::database_among;
 use crate::engine::state::acl::Denied;
+use crate::engine::types::string::Digits;
+use crate::engine::types::value::ValueRef;
+use crate::level::Feature;
 use crate::sys::lua::arena::Footprint;
 
 /// Instructions charged per command, in addition to its work in the VM. This is deliberately below
@@ -502,12 +505,32 @@ impl<'a, 'b> Caller<'a, 'b> {
     ) -> Result<(), CommandError> {
         let keyspace = &*self.context.keyspace;
         let is_over_maxmemory = || !keyspace.has_database_limits() || keyspace.denies_growth();
-        if spec.flags.contains(Flags::DENYOOM) && is_over_maxmemory() {
-            return Err(CommandError::OutOfMemory);
+        let verdict = match spec.flags.contains(Flags::DENYOOM) && is_over_maxmemory() {
+            true => Err(CommandError::OutOfMemory),
+            false => database_limit::check(keyspace, (spec, self.database, arguments)),
+        };
+        if verdict.is_err() && !takes_job(spec, self.context.level) {
+            // A renewal adds nothing, so the next write decides.
+            return if self.renews_lock(spec, arguments) { Ok(()) } else { verdict };
         }
-        database_limit::check(keyspace, (spec, self.database, arguments))?;
         self.checks_growth = !spec.flags.contains(Flags::WRITE);
         Ok(())
+    }
+
+    /// Whether the command sets a key with a TTL to the value that it has. A worker that could not
+    /// do that would lose every job that outlasts its lock.
+    #[cold]
+    fn renews_lock(&self, spec: &CommandSpec, arguments: &[&[u8]]) -> bool {
+        let ("set", [key, new, ..]) = (spec.name, arguments) else { return false };
+        let entry = self.context.keyspace.peek(self.database, key);
+        let Some(ValueRef::String(old)) = entry.filter(|it| it.deadline_ms != 0).map(|it| it.value)
+        else {
+            return false;
+        };
+        self.context.level.has(Feature::Draining)
+            && !old.is_compressed()
+            && old.len() == new.len()
+            && old.as_bytes(&mut Digits::default()) == *new
     }
 
     /// Answers connection commands whose reply is the same on every node.

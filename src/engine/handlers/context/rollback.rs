@@ -155,7 +155,7 @@ impl Context<'_> {
             self.save(state, database, arguments);
         }
         if spec.is_write() {
-            self.entry.checkpoints.budget.on_write(spec);
+            self.entry.checkpoints.budget.on_write(spec, self.level);
         }
         let data_bytes = self.keyspace.memory();
         run(self);

@@ -2,6 +2,7 @@
 
 use std::cell::OnceCell;
 
+use crate::base::limits::REQUEST_HEADROOM_SHARE;
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::error::CommandError;
 use crate::engine::keyspace::Keyspace;
@@ -26,6 +27,13 @@ impl Decoded {
     }
 }
 
+/// A compressed hash before a change.
+pub(super) struct Original {
+    hash: CompressedHash,
+    /// See [`Keyspace::spent_on`].
+    spent: usize,
+}
+
 impl Keyspace {
     /// The value, or a decoded copy if it is a compressed hash. The copy takes memory until the
     /// command ends, so a command that reads many keys must decode them itself.
@@ -47,39 +55,49 @@ impl Keyspace {
 
     /// A copy of an entry's value, if that is a compressed hash.
     #[inline(never)]
-    pub(super) fn compressed_hash(&self, database: u8, at: Position) -> Option<CompressedHash> {
-        match self.databases[database].table.value(at) {
-            ValueRef::CompressedHash(hash) => Some(hash.into()),
-            _ => None,
-        }
+    pub(super) fn compressed_hash(&self, database: u8, at: Position) -> Option<Original> {
+        let ValueRef::CompressedHash(hash) = self.databases[database].table.value(at) else {
+            return None;
+        };
+        Some(Original { hash: hash.into(), spent: self.spent_on(database, at) })
     }
 
-    /// Decides the form of the open hash, which a change has expanded from `old`. It stays plain if
-    /// there is room, since more changes are likely. Otherwise, and after a deletion, it takes no
-    /// more than `old` and the change.
+    /// Decides the form of the open hash, which a change has expanded. It stays plain if there is
+    /// room, since more changes are likely. Otherwise, and after a deletion, it takes no more than
+    /// the original and the change.
     #[cold]
-    pub(super) fn patch_hash(&mut self, database: u8, position: Position, old: CompressedHash) {
+    pub(super) fn patch_hash(&mut self, database: u8, position: Position, original: Original) {
         self.keep_forms();
-        let (entry, old) = (self.databases[database].table.at(position), old.0.view());
-        let ValueRef::Hash(hash) = entry.value else { return };
-        let old = CompressedHashRef(old);
+        let entry = self.databases[database].table.at(position);
+        let (ValueRef::Hash(hash), old) = (entry.value, CompressedHashRef::from(&original.hash))
+        else {
+            return;
+        };
         let is_deletion = hash.len() < ValueRef::CompressedHash(old).length();
-        if !is_deletion && self.has_room_to_expand(database) {
+        if !is_deletion && self.has_room_to_expand(database, 0) && self.has_budget_to_expand() {
             return;
         }
         let Some(patched) = old.patched_to(hash).map(Value::CompressedHash) else { return };
         if table::footprint(entry.key, patched.view()) < table::footprint(entry.key, entry.value) {
             let (key, content) = (SmallBytes::new(entry.key), Content::Value(patched));
             self.databases[database].table.set(&self.hasher, position, &key, content);
+            self.save_patch(old.0, original.spent);
         }
     }
 
-    fn has_room_to_expand(&self, database: u8) -> bool {
-        let fits = |bytes: usize, limit: usize| bytes <= limit - limit / FREE_SHARE_MIN;
+    /// Whether the compressed values of a database may grow by this much, at no risk of `-OOM`.
+    pub(super) fn has_room_to_expand(&self, database: u8, growth: usize) -> bool {
+        let fits = |bytes: usize, limit: usize| bytes + growth <= limit - limit / FREE_SHARE_MIN;
         let own_limit = self.database_rules().limit(database);
         !self.ceiling().is_any_voter_short()
             && (self.candidates(database) == self.len(database) && self.can_make_room()
                 || fits(self.memory(), self.capacity())
                     && own_limit.is_none_or(|limit| fits(self.memory_in(database), limit)))
+    }
+
+    /// A script that changes many hashes must not fail for expanding them, so that may take only
+    /// half of its budget.
+    fn has_budget_to_expand(&self) -> bool {
+        self.request_bytes() <= self.ceiling().headroom(self.memory()) / REQUEST_HEADROOM_SHARE / 2
     }
 }

@@ -49,7 +49,8 @@ pub(crate) struct Candidate {
     pub(crate) key: SmallBytes,
     /// The string, or the base of the hash.
     pub(crate) plain: StringValue,
-    pub(crate) is_compressed: bool,
+    /// The longest frames that may replace it, if it is compressed.
+    pub(crate) frames_len_max: Option<usize>,
 }
 
 #[derive(Default)]
@@ -140,8 +141,12 @@ impl Keyspace {
     }
 
     pub(crate) fn needs_previous_dictionary(&self, database: u8) -> bool {
-        let dictionaries = self.dictionaries(database);
-        (0..SLOTS).any(|slot| slot != dictionaries.current && dictionaries.is_needed(slot))
+        self.dictionaries(database).previous_bytes() > 0
+    }
+
+    /// Whether there is room to move all values to the current dictionary, which may not suit them.
+    pub(crate) fn can_retire_dictionaries(&self, database: u8) -> bool {
+        self.has_room_to_expand(database, self.dictionaries(database).previous_bytes())
     }
 
     pub(crate) fn compression_stats(&self) -> CompressionStats {
@@ -221,8 +226,11 @@ impl Keyspace {
                 plain = StringValue::from_bytes(plain.view().range(0..FRAME_BYTES_MAX, digits));
             }
             gathered.bytes += key.len() + plain.len();
-            let is_compressed = value.compressed().is_some();
-            gathered.values.push(Candidate { key: key.into(), plain, is_compressed });
+            // A dictionary can be dropped only if all its values leave it. Otherwise a patched hash
+            // keeps its own if that suits it better.
+            let len_max = |len| if selection.takes_previous { usize::MAX } else { len };
+            let frames_len_max = value.compressed().map(|it| len_max(it.body_len()));
+            gathered.values.push(Candidate { key: key.into(), plain, frames_len_max });
         }
         (end, work)
     }

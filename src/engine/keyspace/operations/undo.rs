@@ -24,6 +24,7 @@ use crate::engine::keyspace::removed_entries::{PACKED_BYTES_MAX, RemovedEntries}
 use crate::engine::keyspace::table::{Position, RECORD_BYTES_MAX};
 use crate::engine::keyspace::{Change, Database, Entry, EntryRef, Keyspace, Place};
 use crate::engine::types::containers::undo_log::UndoLog;
+use crate::engine::types::string::compression::CompressedRef;
 use crate::engine::types::value::{Value, ValueRef};
 use crate::level::{Feature, Level};
 
@@ -66,6 +67,8 @@ pub(in crate::engine) struct Sealed {
     bytes: usize,
     log_bytes: usize,
     first_change_bytes: usize,
+    /// The total data size at the start of the first.
+    start_bytes: Option<usize>,
     /// The current section belongs to a script within a transaction.
     is_nested: bool,
 }
@@ -191,6 +194,7 @@ impl Keyspace {
     fn seal(&mut self) {
         self.end_undo_log();
         let section = mem::take(&mut self.undo);
+        self.sealed.start_bytes.get_or_insert(section.charge.start_bytes);
         self.sealed.bytes += SECTION_BYTES + section.charge.bytes();
         self.sealed.log_bytes += section.charge.log_bytes();
         self.sealed.first_change_bytes += section.charge.first_change_bytes;
@@ -211,6 +215,12 @@ impl Keyspace {
             // The margin covers the first steps, so that a full store can run ordinary scripts.
             logs => bytes + self.pools().map_or(0, |it| logs.saturating_sub(it.grace())),
         }
+    }
+
+    /// What the running script or transaction has added to the data and the undo log.
+    pub(super) fn request_bytes(&self) -> usize {
+        let start = self.sealed.start_bytes.unwrap_or(self.undo.charge.start_bytes);
+        if self.undo.is_on { (self.memory() + self.undo_bytes()).saturating_sub(start) } else { 0 }
     }
 
     /// The current section's charge for the keys that it has created, modified or moved.
@@ -330,6 +340,41 @@ impl Keyspace {
         } else {
             undo.copy(place, home.table.at(position));
         }
+    }
+
+    /// The size of an entry's undo steps so far. It may differ between nodes.
+    pub(super) fn spent_on(&self, database: u8, position: Position) -> usize {
+        let place = || self.undo.place(database, self.databases[database].table.key(position));
+        if self.undo.is_on { self.undo.spent(&place()) } else { SAVED }
+    }
+
+    /// Replaces the copy of a compressed hash that the running command has patched with a step that
+    /// keeps only the old patch. `spent` is from before the command.
+    pub(super) fn save_patch(&mut self, old: CompressedRef<'_>, spent: usize) {
+        let undo = &mut self.undo;
+        if !undo.is_on {
+            return;
+        }
+        let (copied, kept) = (mem::take(&mut undo.charge.replaced_bytes), old.patch().len());
+        undo.charge.displaced_bytes -= copied;
+        undo.charge.first_change_bytes -= copied;
+        undo.charge.logged_changes += kept / LOGGED_CHANGE_BYTES;
+        let is_smaller = spent.saturating_add(LOGGED_CHANGE_BYTES + kept) < old.stored.len();
+        let Some(Step::Was(database, copy)) =
+            undo.steps.pop_if(|it| is_smaller && matches!(it, Step::Was(..)))
+        else {
+            return;
+        };
+        let (place, unpatch, mut undo_log) = ((database, copy.key), old.unpatcher(), UndoLog::on());
+        undo_log.note(kept, |value| match value {
+            Value::CompressedHash(hash) => unpatch(&mut hash.0),
+            _ => unreachable!("invariant: later changes are taken back"),
+        });
+        // The key is no longer fully saved.
+        if let Some(listed) = undo.spent.get_mut(&place) {
+            *listed = spent;
+        }
+        undo.add_undo_log(place, copy.deadline, undo_log);
     }
 
     fn charge_logged_change(&mut self, database: u8, position: Position) {

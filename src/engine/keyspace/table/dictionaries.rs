@@ -26,7 +26,7 @@ pub(in crate::engine::keyspace) struct Dictionaries {
     pub(crate) slots: [Option<Arc<Dictionary>>; SLOTS],
     pub(crate) current: usize,
     users: [usize; SLOTS],
-    plain_bytes: usize,
+    plain_bytes: [usize; SLOTS],
     stored_bytes: usize,
 }
 
@@ -43,6 +43,11 @@ impl Dictionaries {
 
     pub(crate) fn is_needed(&self, slot: usize) -> bool {
         self.users[slot] > 0
+    }
+
+    /// The plain length of the values that do not have the current dictionary.
+    pub(crate) fn previous_bytes(&self) -> usize {
+        self.plain_bytes.iter().sum::<usize>() - self.plain_bytes[self.current]
     }
 
     /// Precondition: these are the stored bytes of a value in the table.
@@ -63,7 +68,7 @@ impl Dictionaries {
             *sum = sum.wrapping_add_signed(sign * amount.cast_signed());
         };
         add(&mut self.users[slot], 1);
-        add(&mut self.plain_bytes, len);
+        add(&mut self.plain_bytes[slot], len);
         add(&mut self.stored_bytes, stored_len);
     }
 
@@ -130,7 +135,7 @@ impl Dictionaries {
 
     pub(crate) fn add_to(&self, stats: &mut CompressionStats) {
         stats.values += self.users.iter().sum::<usize>();
-        stats.plain_bytes += self.plain_bytes;
+        stats.plain_bytes += self.plain_bytes.iter().sum::<usize>();
         stats.stored_bytes += self.stored_bytes;
         stats.dictionary_bytes += self.footprint();
     }

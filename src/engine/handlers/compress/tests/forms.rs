@@ -12,19 +12,19 @@ use crate::numbers::Index;
 use crate::snapshot::{self, Reader};
 use crate::sys::counting::{heap_bytes, take_largest};
 
-fn text(len: usize) -> Vec<u8> {
+pub(super) fn text(len: usize) -> Vec<u8> {
     noise(1, 3001).repeat(len / 3001 + 1)[..len].to_vec()
 }
 
 /// Training would take most of a test's time.
-fn compress(engine: &mut Engine) -> usize {
+pub(super) fn compress(engine: &mut Engine) -> usize {
     if engine.keyspace.dictionary(0).is_none() {
         assert!(engine.keyspace.install_dictionary(0, Dictionary::new(&session(0)).unwrap()));
     }
     compress_all(engine, 0)
 }
 
-fn add_job(engine: &mut Engine, key: &str, data: &[u8]) {
+pub(super) fn add_job(engine: &mut Engine, key: &str, data: &[u8]) {
     let argv = [b"HSET", key.as_bytes(), b"name", b"mail", b"data", data, b"delay", b"0"];
     assert_eq!(run_words(engine, Resp2, &argv), b":3\r\n");
 }
@@ -34,7 +34,7 @@ fn is_compressed(engine: &mut Engine, key: &str) -> bool {
 }
 
 /// Leaves the store less than the eighth that it needs to expand hashes, but takes writes.
-fn fill(engine: &mut Engine) {
+pub(super) fn fill(engine: &mut Engine) {
     set(engine, "ballast", &noise(2, 200_000));
     flat(engine, "APPEND ballast x");
     let limit = engine.keyspace.memory() + 20_000;
@@ -248,28 +248,6 @@ fn a_full_store_refuses_expansions_but_no_deletions() {
     }
     assert!(engine.keyspace.memory() < limit);
     assert!(heap_bytes().wrapping_sub(start).cast_signed() < 100_000, "decoded copies remain");
-}
-
-#[test]
-fn workers_drain_a_store_at_its_ceiling_without_expanding_jobs() {
-    const JOBS: usize = 20;
-    let mut engine = engine();
-    for number in 0..JOBS {
-        add_job(&mut engine, &format!("job{number}"), &text(300_000));
-        flat(&mut engine, &format!("RPUSH waiting job{number}"));
-    }
-    assert_eq!(compress(&mut engine), JOBS);
-    flat(&mut engine, &format!("RAFT.SETTING MEMORY {} 0", 64 << 20));
-    let fill = |key: u32| flat(&mut engine, &format!("SETRANGE {key} 100000 x"));
-    assert!((0..1000).map(fill).any(|reply| reply.starts_with("-OOM")));
-    let take = "local job = redis.call('LPOP', 'waiting') redis.call('HINCRBY', job, 'starts', 1) \
-        return redis.call('HSET', job, 'result', #redis.call('HGET', job, 'data'))";
-    for _ in 0..JOBS {
-        advance(&mut engine, 0);
-        assert_eq!(flat(&mut engine, &format!("EVAL \"{take}\" 0")), ":1");
-    }
-    assert_eq!(flat(&mut engine, "HGET job0 result"), "300000");
-    assert_eq!(engine.keyspace.compression_stats().values, JOBS);
 }
 
 #[test]

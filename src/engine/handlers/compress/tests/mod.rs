@@ -1,4 +1,5 @@
 mod forms;
+mod queues;
 
 use crate::base::random::Random;
 use crate::engine::Engine;

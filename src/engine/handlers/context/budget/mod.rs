@@ -31,7 +31,7 @@ use crate::base::limits::{
     REQUEST_OVERSHOOT_BYTES_MIN, REQUEST_OVERSHOOT_SHARE, SHORT_REPLY_BYTES,
 };
 use crate::engine::base::error::CommandError;
-use crate::engine::base::pools::Kind;
+use crate::engine::base::pools::{Kind, Pools};
 use crate::engine::base::rdb::{Allowance, OVERSIZED_BYTES};
 use crate::engine::base::work::steps_of_bytes;
 use crate::engine::command::batch::Command;
@@ -173,9 +173,11 @@ impl Budget {
 
     /// As in Redis, the first write decides whether a request may go on in a full store.
     #[inline]
-    pub(crate) fn on_write(&mut self, spec: &CommandSpec) {
+    pub(crate) fn on_write(&mut self, spec: &CommandSpec, level: Level) {
         let bytes = std::mem::take(&mut self.drain_bytes);
-        self.data_bytes_max += if spec.flags.contains(Flags::DENYOOM) { 0 } else { bytes };
+        if bytes > 0 && (!spec.flags.contains(Flags::DENYOOM) || takes_job(spec, level)) {
+            self.data_bytes_max += bytes;
+        }
     }
 
     /// Whether the request stays within its budget after adding `bytes` of data.
@@ -214,15 +216,29 @@ pub(super) fn overshoot_of(limit: usize) -> usize {
     (limit / REQUEST_OVERSHOOT_SHARE).max(REQUEST_OVERSHOOT_BYTES_MIN)
 }
 
+/// Whether a script that starts with this write counts as a worker, although the command has the
+/// `denyoom` flag. Redis refuses it, so a full BullMQ queue never drains there. A plain client is
+/// still refused: it would take a job, and then fail at its next write.
+#[cold]
+pub(in crate::engine) fn takes_job(spec: &CommandSpec, level: Level) -> bool {
+    let name = spec.name.strip_prefix('b').unwrap_or(spec.name);
+    level.has(Feature::Draining) && matches!(name, "rpoplpush" | "lmove" | "lmovem" | "zmove")
+}
+
 /// What a request may add to a full store, so that a worker can note the job that it has taken.
 /// While a voter is short of memory, all such requests together must fit into its margin.
 #[inline]
 fn drain_allowance(keyspace: &Keyspace) -> usize {
     let (full, bytes) = (keyspace.full_bytes(), keyspace.memory());
-    let is_about_full = keyspace.pools().is_some_and(|it| {
+    let is_about_full = |it: &Pools| {
         bytes + it.margin() as usize * 3 / 4 >= full && bytes <= full.saturating_add(it.grace())
-    });
-    if is_about_full { COMMAND_GROWTH_BYTES } else { 0 }
+    };
+    // The smallest patch can move a compressed hash to a size class that is 64 KiB larger.
+    let allowance = |it: Pools| match keyspace.has_stored_forms() {
+        true => (it.grace() / 4).max(COMMAND_GROWTH_BYTES),
+        false => COMMAND_GROWTH_BYTES,
+    };
+    keyspace.pools().filter(is_about_full).map_or(0, allowance)
 }
 
 /// The memory that the data could still grow into. A script may borrow half of it for Lua, and the

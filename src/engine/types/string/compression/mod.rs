@@ -318,6 +318,11 @@ impl<'a> CompressedRef<'a> {
         })
     }
 
+    /// The length of the frames, the padding and the patch.
+    pub(crate) fn body_len(self) -> usize {
+        self.stored.len() - self.header_len()
+    }
+
     fn frames_end(self) -> usize {
         self.header_len() + self.blocks().map(|(_, frame)| frame.len()).sum::<usize>()
     }
@@ -346,9 +351,21 @@ impl<'a> CompressedRef<'a> {
 
     /// Precondition: it is a hash.
     pub(crate) fn with_patch(self, fields: Fields, patch: &[u8]) -> Compressed {
+        let extension = self.stored[HEADER_BYTES] & HIGH_LEN | fields.flags() | PATCHED;
+        self.with_parts([extension, fields.len], patch)
+    }
+
+    /// A function that takes any later patch of this hash back.
+    pub(crate) fn unpatcher(self) -> impl FnOnce(&mut Compressed) + use<> {
+        let header_end = [self.stored[HEADER_BYTES], self.stored[HEADER_BYTES + 1]];
+        let patch = self.patch().to_vec();
+        move |later| *later = later.view().with_parts(header_end, &patch)
+    }
+
+    /// Replaces the parts of a hash that change with its patch.
+    fn with_parts(self, header_end: [u8; 2], patch: &[u8]) -> Compressed {
         let mut stored = [&self.stored[..self.stored.len() - self.patch().len()], patch].concat();
-        stored[HEADER_BYTES] = stored[HEADER_BYTES] & HIGH_LEN | fields.flags() | PATCHED;
-        stored[HEADER_BYTES + 1] = fields.len;
+        stored[HEADER_BYTES..][..header_end.len()].copy_from_slice(&header_end);
         Compressed { stored: stored.into(), dictionary: Arc::clone(self.dictionary) }
     }
 

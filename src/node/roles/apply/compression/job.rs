@@ -81,8 +81,7 @@ impl Job {
             let (plain, len) = (value.plain.as_bytes(&mut digits), value.plain.len());
             let encoded = encode(&mut encoder, plain, self.values.block_len)?;
             let stored_len = worthwhile_len(encoded.len(), len);
-            // The previous dictionary can be dropped only if all its values leave it.
-            if stored_len.is_some() || value.is_compressed {
+            if value.frames_len_max.map_or(stored_len.is_some(), |max| encoded.len() <= max) {
                 frames.push((&value.key, encoded));
             }
             tried.values += 1;

@@ -1,4 +1,4 @@
-//! Compresses the strings and hashes of a cache in the background (`compress-values`).
+//! Compresses the strings and hashes in the background (`compress-values`).
 //!
 //! Only the leader does. Its `sweep` copies a bounded batch of values, a worker thread runs the
 //! `job`, and a net role proposes the result. One job and one proposal are in flight at a time. If
@@ -14,7 +14,7 @@
 //! only its footprint shrinks. Snapshots, digests, backups and slot migrations have the stored
 //! bytes; clients and Redis replicas get plain values. A table owns its dictionaries, so SWAPDB,
 //! flushes and their rollback need no special case. The values of older dictionaries are rewritten
-//! only before a new one is trained, by which time most have been evicted.
+//! only before a new one is trained, and in a store only if they would also fit plain.
 
 mod job;
 mod sweep;

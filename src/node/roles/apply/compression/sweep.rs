@@ -276,12 +276,15 @@ impl Database {
     ) -> Visit {
         let turnover = (RETRAINING_FACTOR * keyspace.memory()).max(RETRAINING_BYTES_MIN);
         let (dictionary, keys) = (keyspace.dictionary(database), keyspace.len(database));
-        let is_stale = dictionary.is_some_and(|it| {
+        let is_due = dictionary.is_some_and(|it| {
             written - self.written_at_training >= turnover
                 || it.is_short() && keys > RETRAINING_FACTOR * self.keys_at_training
         });
-        // By now, most values with the previous dictionary have been evicted or overwritten.
-        let takes_previous = is_stale && keyspace.needs_previous_dictionary(database);
+        // By now, a cache has lost most values with older dictionaries. A store may have kept too
+        // many to move them, and then goes on with its current one.
+        let has_previous = keyspace.needs_previous_dictionary(database);
+        let is_stale = is_due && (!has_previous || keyspace.can_retire_dictionaries(database));
+        let takes_previous = is_stale && has_previous;
         let trains = dictionary.is_none() || is_stale && !takes_previous;
         if trains {
             (self.written_at_training, self.keys_at_training) = (written, keys);

@@ -5,8 +5,8 @@ use super::sweep::{Circumstances, Step, Sweeper};
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol::Resp2;
 use crate::engine::testing::{advance, apply, engine, flat, run_words_in, send, words};
+use crate::engine::types::string::compression::tests::{noise, session, trained};
 use crate::engine::types::string::compression::LENGTHS;
-use crate::engine::types::string::compression::tests::{noise, session};
 use crate::level::Level;
 
 struct Leader {
@@ -173,6 +173,31 @@ fn new_kinds_of_values_get_new_dictionaries_and_old_ones_are_retired() {
     assert!(leader.engine.keyspace.has_unused_dictionary());
     apply(&mut leader.engine, &command(&[b"PRUNE"]));
     assert!(!leader.engine.keyspace.has_unused_dictionary());
+}
+
+#[test]
+fn values_that_suit_an_older_dictionary_do_not_grow_in_a_nearly_full_store() {
+    let mut leader = Leader::new("maxmemory 1gb");
+    leader.node.data_bytes_max = 1;
+    let other: fn(usize) -> Vec<u8> = |number| [noise(1, 400), noise(number, 20)].concat();
+    leader.write(0, "k", 2000, other);
+    let text = String::from_iter(other(0).iter().map(|it| format!("\\x{it:02x}")));
+    flat(&mut leader.engine, &format!("HSET job name mail data \"{text}\""));
+    assert_eq!(leader.sweep(), 2001);
+    // As after a merge of shards, the current dictionary is that of other values.
+    let install = command(&[b"DICTIONARY", b"0", b"9999", &trained(), b"k0"]);
+    assert!(apply(&mut leader.engine, &install).starts_with(":1"));
+    let before = leader.engine.keyspace.memory();
+    flat(&mut leader.engine, &format!("RAFT.SETTING SET maxmemory {}", before + before / 5));
+    advance(&mut leader.engine, 1);
+    flat(&mut leader.engine, "HDEL job name");
+    leader.sweeper.note_written(16 << 20);
+    leader.sweep();
+    assert!(leader.engine.keyspace.memory() <= before);
+
+    flat(&mut leader.engine, "RAFT.SETTING SET maxmemory 1gb");
+    leader.sweep();
+    assert!(!leader.engine.keyspace.needs_previous_dictionary(0));
 }
 
 #[test]
