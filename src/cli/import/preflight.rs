@@ -18,6 +18,7 @@ use crate::cli::job::{Error, Result, count};
 use crate::engine::base::pools::Pools;
 use crate::engine::base::rdb::OVERSIZED_BYTES;
 use crate::engine::export::rdb::file::Part;
+use crate::level::Feature;
 use crate::node::host::clock::unix_seconds;
 use crate::node::overview::Info;
 use crate::node::redis::import::preflight as rules;
@@ -120,9 +121,12 @@ impl Inventory {
         }
     }
 
-    /// The share of a database's memory that a shard can save by compressing it again.
+    /// The share of a database's memory that a shard can save by compressing it again. Version 0.8
+    /// does not make a restore wait for that, and would evict keys meanwhile.
     fn saved_share(&self, database: u64, shard: &Info) -> f64 {
-        let applies = shard.text("maxmemory_policy") != "noeviction"
+        let level = Feature::StoredPayloads.level().number();
+        let applies = shard.number("raft_level") >= Some(level.into())
+            && shard.text("maxmemory_policy") != "noeviction"
             && !shard.database_stats().any(|(number, it)| number == database && it.is_protected);
         let Some(measured) = self.databases.get(&database).filter(|_| applies) else { return 0.0 };
         measured.saved as f64 / measured.bytes.max(1) as f64
