@@ -133,6 +133,12 @@ impl Sides {
     }
 
     fn run_against(&self, ports: &Ports, steps: &[Step]) -> Result<(u64, u64), Failure> {
+        let mut pair = Pair::open(ports)?;
+        pair.run(steps)?;
+        self.compare_data(&pair, steps)
+    }
+
+    fn compare_data(&self, pair: &Pair, steps: &[Step]) -> Result<(u64, u64), Failure> {
         let at_end = |failure: Failure| match failure {
             Failure::Differs(mut difference) => {
                 difference.step = steps.len();
@@ -140,8 +146,6 @@ impl Sides {
             }
             broken => broken,
         };
-        let mut pair = Pair::open(ports)?;
-        pair.run(steps)?;
         if let Some(it) = pair.compressor.as_ref().filter(|_| steps.len() >= SEQUENCE / 2) {
             assert!(
                 it.rollbacks > 0 && it.compressed > it.found / 4,
@@ -301,7 +305,29 @@ fn compare_with(mut sides: Sides, commands: u64) {
         "{} commands answer differently from {reference:?}: {found:?}",
         found.len()
     );
+    if sides.ports.compresses {
+        a_failover_changes_nothing(&mut sides, &generator);
+    }
     a_newcomer_agrees(&mut sides, &generator);
+}
+
+/// The leader is killed in the middle of a sequence, whose clients use the other nodes. Its
+/// replacement loads a snapshot.
+fn a_failover_changes_nothing(sides: &mut Sides, generator: &Generator<'_>) {
+    let (steps, leader) = (sides.sequence(generator, 1), sides.cluster.leader());
+    let (before, after) = steps.split_at(steps.len() / 3);
+    let mut ports = sides.ports.clone();
+    ports.mayfly.remove(leader);
+    let mut pair = Pair::open(&ports).unwrap();
+    pair.run(before).unwrap();
+    for node in &sides.cluster.nodes {
+        assert_eq!(node.client().call("RAFT.DEBUG COMPACT").text(), "OK");
+    }
+    sides.cluster[leader].kill();
+    sides.cluster.restart(leader, "--layout folded");
+    sides.cluster.wait_until_complete();
+    pair.run(after).unwrap();
+    sides.compare_data(&pair, &steps).unwrap();
 }
 
 /// redis-py must return the same for the replies of both sides.

@@ -1,7 +1,7 @@
 # Part of tests/run: the steps outside CI. They run only if they are chosen.
 
 long_steps=(
-    older-binaries older-releases mutants controls rare-apps large-dataset
+    older-binaries older-releases mutants controls rare-apps large-dataset full-store
     lint-docs api memcheck-ring memcheck-scripts long-simulation rear-guard-simulation
     large-shard-models cgroup-v2 eight-cpus arm64 kubernetes
     fresh-{simulations,properties,histories,hostile,overload,everyday,differential,scenarios}
@@ -20,6 +20,7 @@ long_tier() {
     clusters controls controls::patched::
     step rare-apps run_tests apps "${rare_apps[@]}"
     clusters large-dataset large_dataset::
+    clusters full-store full_store::
     step memcheck-ring memcheck ring
     step memcheck-scripts memcheck scripts
     fresh simulations properties

@@ -8,6 +8,7 @@ mod compression;
 mod databases;
 mod defrag;
 mod eviction;
+mod full_store;
 mod node_audit;
 mod node_limit;
 mod pacing;
