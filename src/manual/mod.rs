@@ -18,7 +18,6 @@ macro_rules! pages {
 }
 
 pages! {
-    architecture backup bloom budgets cache changelog commands comparison concepts configuration
-    contributing forwarding guarantees import install json kubernetes memory monitoring operations
-    recipes replicas restore security sharding troubleshooting tuning upgrade
+    architecture backup cache changelog commands configuration contributing deploy guarantees import
+    memory monitoring operations recipes sharding
 }

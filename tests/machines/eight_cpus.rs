@@ -1,4 +1,4 @@
-//! The placement of roles, as the manual's tuning page describes it, on four cores with two
+//! The placement of roles, as the manual describes it, on four cores with two
 //! hardware threads each. CPUs 0 and 1 are siblings.
 
 use std::fs;

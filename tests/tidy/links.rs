@@ -1,5 +1,5 @@
 //! Checks that relative links in Markdown files lead to existing files and headings, and that the
-//! manual's links also work in rustdoc (see `src/manual/mod.rs`).
+//! manual's links also work in rustdoc (see `src/manual/mod.rs`). Also limits its length.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -137,4 +137,17 @@ fn the_manual_works_in_rustdoc() {
     let (missing, unused) = (&wanted - &present, &present - &wanted);
     assert!(missing.is_empty(), "add to {RUSTDOC_LINKS}: {missing:#?}");
     assert!(unused.is_empty(), "remove from {RUSTDOC_LINKS}: {unused:#?}");
+}
+
+/// A manual that grows with every feature stops being read. Make room by moving the details that
+/// users cannot act on into the code's comments.
+#[test]
+fn the_manual_stays_short() {
+    const WORDS_MAX: usize = 45_000;
+    let is_for_users = |path: &str| {
+        !["architecture.md", "changelog.md", "contributing.md"].iter().any(|it| path.ends_with(it))
+    };
+    let pages = pages("src/manual/").into_iter().filter(|page| is_for_users(&page.0));
+    let words: usize = pages.map(|(_, text)| text.split_whitespace().count()).sum();
+    assert!(words <= WORDS_MAX, "the manual has {words} words");
 }

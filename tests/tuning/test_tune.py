@@ -116,7 +116,7 @@ class Comparisons(unittest.TestCase):
         self.assertEqual(mitigations, [])
 
     def test_the_readme_tells_every_setting(self):
-        readme = (TOP / "src" / "manual" / "tuning.md").read_text()
+        readme = (TOP / "tuning" / "README.md").read_text()
         for each in settings.load():
             self.assertIn(f"| `{each.name}` ", readme)
 

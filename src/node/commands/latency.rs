@@ -115,7 +115,7 @@ fn diagnosis(name: &str, event: &Event) -> String {
         }
         FAST_COMMAND => {
             "Fast commands were slow, so the process was short of CPU time or memory. See \
-             src/manual/tuning.md, and check whether the machine is swapping or shared."
+             src/manual/deploy.md, and check whether the machine is swapping or shared."
         }
         EXPIRE_CYCLE => "Many keys expired at the same time. Add random jitter to their TTLs.",
         EVICTION_CYCLE => {

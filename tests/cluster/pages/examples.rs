@@ -8,11 +8,9 @@ use crate::wait::{self, LONG};
 #[test]
 fn the_examples_for_a_local_cluster_can_be_typed() {
     let Some(shells) = Shells::open() else { return };
-    let index = Page::read_blocks("src/manual/README.md");
-    let local = start_local(&shells, index.command("mayfly local"));
-
-    let concepts = Page::read_blocks("src/manual/concepts.md");
-    let status = concepts.command("mayfly status");
+    let start = Page::read_blocks("src/manual/README.md");
+    let local = start_local(&shells, start.command("mayfly local"));
+    let status = start.command("mayfly status");
     wait::until_true("all members", LONG, || shells.run(0, status).contains("3 of 3"));
 
     let guarantees = Page::read_blocks("src/manual/guarantees.md");
@@ -29,34 +27,31 @@ fn the_examples_for_a_local_cluster_can_be_typed() {
     assert_eq!(shells.run(0, recipes.command("redis-cli -p 5001 INCREX")), "1\n1");
     assert_eq!(shells.run(0, recipes.command("redis-cli -p 5001 CL.THROTTLE")), "0\n20\n19\n-1\n1");
 
-    let bloom = Page::read_blocks("src/manual/bloom.md");
     for (port, reply) in [(5001, "OK"), (5002, "1"), (5003, "1\n0")] {
-        assert_eq!(shells.run(0, bloom.command(&format!("redis-cli -p {port} BF."))), reply);
+        assert_eq!(shells.run(0, recipes.command(&format!("redis-cli -p {port} BF."))), reply);
     }
 
-    let json = Page::read_blocks("src/manual/json.md");
     for (port, reply) in [(5001, "OK"), (5002, "[3]"), (5003, r#"["tea"]"#)] {
-        assert_eq!(shells.run(0, json.command(&format!("redis-cli -p {port} JSON."))), reply);
+        assert_eq!(shells.run(0, recipes.command(&format!("redis-cli -p {port} JSON."))), reply);
     }
 
-    let install = Page::read_blocks("src/manual/install.md");
-    assert_eq!(shells.run(0, install.command("redis-cli")), "PONG");
-    assert!(shells.run(0, install.command("mayfly --version")).starts_with("mayfly 0."));
+    let memory = Page::read_blocks("src/manual/memory.md");
+    assert!(shells.run(0, memory.command("redis-cli")).contains("mem_pool_clients:"));
+
+    assert_eq!(shells.run(0, start.command("redis-cli")), "PONG");
+    assert!(shells.run(0, start.command("mayfly --version")).starts_with("mayfly 0."));
     stop(local);
 
-    let comparison = Page::read_blocks("src/manual/comparison.md");
-    let local = start_local(&shells, comparison.command("mayfly local"));
+    let local = start_local(&shells, start.command("mayfly local --port"));
     shells.run_until(0, &ask("127.0.0.1:6379", "SET key value"), "OK");
     stop(local);
 
-    for page in [index, concepts, guarantees, recipes, bloom, comparison] {
+    for page in [guarantees, recipes, memory] {
         page.check_complete(&[]);
     }
-    install.check_complete(&[
+    start.check_complete(&[
         ("cargo", "it builds for minutes"),
         ("docker", "it needs Docker; tests/deploy runs the image without it"),
-        ("rustup", "it changes the toolchain"),
-        ("tuning/pgo/build", "it builds for minutes; tests/deploy runs its training load"),
         ("sudo", "it changes the machine; tests/deploy installs the package and the unit"),
     ]);
 }
@@ -109,7 +104,7 @@ fn the_page_on_monitoring_can_be_typed() {
 #[test]
 fn the_page_on_tuning_can_be_typed() {
     let Some(shells) = Shells::open() else { return };
-    let page = Page::read_blocks("src/manual/tuning.md");
+    let page = Page::read_blocks_of_part("src/manual/deploy.md", "Tune the machine".."");
     let root = env!("CARGO_MANIFEST_DIR");
     let run = |start| shells.run(0, &format!("cd '{root}' && {}", page.command(start)));
     let checked = run("tuning/tune check");

@@ -14,7 +14,7 @@ fn the_pages_on_imports_and_restores_can_be_typed() {
         let output = shells.run(0, &format!("{command} --yes -t 30"));
         assert!(output.contains(part), "{command}: {output}");
     };
-    let page = Page::read("src/manual/import.md");
+    let page = Page::read_part("src/manual/import.md", "".."Keep a Redis replica");
     let options = "--protected-mode no --save '' --repl-diskless-sync-delay 0";
     let (redis, _lines) = shells.start(2, &format!("redis-server --bind 10.0.0.3 {options}"));
     shells.run_until(0, &ask("10.0.0.3:6379", "SET cart:1 full"), "OK");
@@ -34,7 +34,8 @@ fn the_pages_on_imports_and_restores_can_be_typed() {
     move_in(&shells, &here(&replicaof), "127.0.0.1:5001");
     page.check_complete(&[]);
 
-    let page = Page::read("src/manual/restore.md");
+    let page =
+        Page::read_part("src/manual/backup.md", "Undo a FLUSHALL".."Come back after a power cut");
     check(page.command("mayfly restore backups -p"), "Restored 1 key");
     check(page.command("mayfly restore backups --match"), "overwrite 1 existing key");
     for start in ["mayfly restore backups --from-database", "mayfly restore backups --prefix"] {

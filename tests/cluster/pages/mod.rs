@@ -2,6 +2,7 @@
 //! shell runs them verbatim in network namespaces, so the pages can use fixed addresses and ports.
 //! Placeholders are filled in.
 
+mod deploy;
 mod examples;
 mod import;
 mod page;
@@ -99,7 +100,7 @@ fn run_on_several_machines(shells: &Shells, page: &Page) {
 #[test]
 fn the_page_on_tls_can_be_typed() {
     let Some(shells) = Shells::open() else { return };
-    let page = Page::read("src/manual/security.md");
+    let page = Page::read_part("src/manual/deploy.md", "Secure the cluster".."Kubernetes");
     shells.run(0, page.command("mayfly certificates --out"));
     shells.run(0, page.command("mayfly certificates --renew"));
     let local = start_local(&shells, page.command("mayfly local"));
@@ -114,30 +115,33 @@ fn the_page_on_tls_can_be_typed() {
 #[test]
 fn the_page_on_upgrades_can_be_typed() {
     let Some(shells) = Shells::open() else { return };
-    let page = Page::read("src/manual/upgrade.md");
-    let (node, _lines) = shells.start(0, "mayfly node --init-now --raft.upgrade hold");
+    let page = Page::read_part("src/manual/operations.md", "".."Restart a node");
+    shells.write("mayfly.conf", "peers 127.0.0.1:5001\nraft.upgrade hold\n");
+    let (node, _lines) = shells.start(0, "mayfly node mayfly.conf");
     shells.run_until(0, page.command("redis-cli -p 5001 RAFT.WAIT_READY"), "OK");
+    let dry_run = shells.run(0, &format!("{} && echo passed", page.command("mayfly node")));
+    assert!(dry_run.ends_with("passed"), "{dry_run}");
     let levels = || shells.run(0, page.command("redis-cli -p 5001 INFO"));
     assert!(levels().contains(&format!("raft_level:{}\r", Level::LOWEST)), "{}", levels());
     shells.run_until(0, page.command("redis-cli -p 5001 CONFIG SET"), "OK");
     let raised = format!("raft_level:{0}\r\nraft_level_max:{0}\r", Level::HIGHEST);
     wait::until_true("the highest level", LONG, || levels().contains(&raised));
-    let version = shells.run(0, page.command("mayfly --version"));
-    assert!(version.starts_with("mayfly 0."), "{version}");
     stop(node);
-    page.check_complete(&[("mayfly cold-start", "tests/cluster/data/cold_start.rs runs it")]);
+    page.check_complete(&[]);
 }
 
 #[test]
 fn the_page_on_backups_can_be_typed() {
     let Some(shells) = Shells::open() else { return };
-    let page = Page::read("src/manual/backup.md");
+    let start = Page::read_part("src/manual/backup.md", "".."Undo a FLUSHALL");
+    let page = Page::read_part("src/manual/backup.md", "Come back after a power cut".."");
     let node = |command: &str| ask("127.0.0.1:5001", command);
     let (original, _lines) = shells.start(0, "mayfly node --init-now");
     shells.run_until(0, &node("SET kept safe"), "OK");
-    assert!(shells.run(0, page.command("mayfly backup backups -p")).starts_with("Saved "));
+    assert!(shells.run(0, start.command("mayfly backup")).starts_with("Saved "));
+    start.check_complete(&[]);
     shells.run(0, "sh -c 'cp backups/*.rdb dump.rdb'");
-    assert!(shells.run(0, page.command("mayfly status")).contains("would start empty"));
+    assert!(shells.run(0, "mayfly status").contains("would start empty"));
     stop(original);
     let (restored, _lines) = shells.start(0, page.command("mayfly node --init --load"));
     shells.run_until(0, &node("GET kept"), "safe");
@@ -153,7 +157,7 @@ fn the_page_on_backups_can_be_typed() {
 #[test]
 fn the_page_on_replicas_can_be_typed() {
     let Some(shells) = Shells::open() else { return };
-    let page = Page::read("src/manual/replicas.md");
+    let page = Page::read_part("src/manual/import.md", "Keep a Redis replica".."");
     let node = |command: &str| ask("127.0.0.1:5001", command);
     let (source, _lines) = shells.start(0, "mayfly node --init-now");
     shells.run_until(0, &node("SET kept safe"), "OK");
@@ -184,7 +188,7 @@ fn the_page_on_replicas_can_be_typed() {
     });
     drop(watcher);
     stop(source);
-    page.check_complete(&[("REPLCONF capa eof", "replicas send it, not readers")]);
+    page.check_complete(&[]);
 }
 
 /// Covers "Restore from a file" with a peer list, and "Stop the whole cluster".
@@ -201,7 +205,7 @@ fn restore_and_stop_three(shells: &Shells, page: &Page) {
 #[test]
 fn the_page_on_operations_can_be_typed() {
     let Some(shells) = Shells::open() else { return };
-    let page = Page::read("src/manual/operations.md");
+    let page = Page::read_part("src/manual/operations.md", "Restart a node".."");
     start_by_hand(&shells, &page);
     shells.with_password(|| lose_a_majority(&shells, &page));
     use_a_file(&shells, &page);
@@ -221,7 +225,7 @@ fn the_page_on_operations_can_be_typed() {
     ]);
 }
 
-/// Covers "One node at a time", "Check readiness" and "Add and remove nodes".
+/// Covers "Restart a node", "Start a cluster" and "Add and remove nodes".
 fn start_by_hand(shells: &Shells, page: &Page) {
     let at = |port: u16, command: &str| ask(&format!("127.0.0.1:{port}"), command);
     let start = |line| shells.start(0, page.command(line)).0;
@@ -238,7 +242,7 @@ fn start_by_hand(shells: &Shells, page: &Page) {
     let serves = page.command("RAFT.WAIT_READY 1000 SERVES");
     let ready = page.command("RAFT.WAIT_READY 30000");
     for port in [5001, 5002, 5003, 5004] {
-        shells.run_until(0, &at(port, page.command("PING")), "PONG");
+        shells.run_until(0, &at(port, "PING"), "PONG");
         shells.run_until(0, &at(port, serves), "OK");
         shells.run_until(0, &at(port, ready), "OK");
     }
@@ -321,7 +325,7 @@ fn use_a_file(shells: &Shells, page: &Page) {
     let help = shells.run(0, page.command("mayfly node --help"));
     assert!(help.contains("--peers"), "{help}");
     shells.write("mayfly.conf", "port 5001\ninit yes\n");
-    let (node, _lines) = shells.start(0, page.command("mayfly node mayfly.conf"));
+    let (node, _lines) = shells.start(0, "mayfly node mayfly.conf");
     let set = format!("{} maxmemory 100mb", page.command("CONFIG SET"));
     shells.run_until(0, &ask("127.0.0.1:5001", &set), "OK");
     shells.run_until(0, &ask("127.0.0.1:5001", page.command("CONFIG REWRITE")), "OK");

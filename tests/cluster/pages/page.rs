@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fs;
+use std::ops::Range;
 use std::path::Path;
 
 use mayfly::engine::command::table;
@@ -12,12 +13,19 @@ const PROGRAMS: [&str; 5] = ["mayfly ", "cargo ", "docker ", "redis-cli ", "test
 
 pub struct Page {
     name: &'static str,
+    text: String,
     commands: BTreeSet<String>,
     run: RefCell<BTreeSet<String>>,
 }
 
-fn read(name: &str) -> String {
-    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(name)).unwrap()
+/// The text from one second-level heading up to another. An empty one is the start or the end.
+fn read(name: &str, headings: Range<&str>) -> String {
+    let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(name)).unwrap();
+    let find = |heading: &str, default| match heading {
+        "" => default,
+        _ => text.find(&format!("\n## {heading}\n")).unwrap_or_else(|| panic!("no '{heading}'")),
+    };
+    text[find(headings.start, 0)..find(headings.end, text.len())].to_owned()
 }
 
 /// Whether quoted text starts with a server command, which the pages write in upper case.
@@ -45,20 +53,37 @@ fn split(text: &str) -> (BTreeSet<String>, String) {
 impl Page {
     /// Reads a page of procedures, where commands quoted in the text are steps too.
     pub fn read(name: &'static str) -> Self {
+        Self::read_part(name, "".."")
+    }
+
+    /// Like [`Self::read`], between two headings. The parts that tests read must cover the page.
+    pub fn read_part(name: &'static str, headings: Range<&str>) -> Self {
         let names: BTreeSet<String> = table::all().map(|spec| spec.name.to_lowercase()).collect();
-        let (mut commands, prose) = split(&read(name));
+        let text = read(name, headings);
+        let (mut commands, prose) = split(&text);
         // A quoted command may continue on the next line.
         let flat = prose.replace('\n', " ");
         let quoted = flat.split('`').skip(1).step_by(2).filter(|quoted| {
             PROGRAMS.iter().any(|program| quoted.starts_with(program)) || is_command(quoted, &names)
         });
         commands.extend(quoted.map(str::to_owned));
-        Self { name, commands, run: RefCell::default() }
+        Self { name, text, commands, run: RefCell::default() }
     }
 
     /// Reads only the code blocks of a page.
     pub fn read_blocks(name: &'static str) -> Self {
-        Self { name, commands: split(&read(name)).0, run: RefCell::default() }
+        Self::read_blocks_of_part(name, "".."")
+    }
+
+    pub fn read_blocks_of_part(name: &'static str, headings: Range<&str>) -> Self {
+        let text = read(name, headings);
+        Self { name, commands: split(&text).0, text, run: RefCell::default() }
+    }
+
+    /// Returns the `text` block that begins with `start`.
+    pub fn file(&self, start: &str) -> &str {
+        let mut blocks = self.text.split("```").filter_map(|part| part.strip_prefix("text\n"));
+        blocks.find(|it| it.starts_with(start)).unwrap_or_else(|| panic!("no file '{start}'"))
     }
 
     /// Returns the command that begins with `start`, and marks it as run.

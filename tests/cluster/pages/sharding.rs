@@ -29,7 +29,7 @@ fn reshard(shells: &Shells, line: &str) {
 #[test]
 fn the_page_on_sharding_can_be_typed() {
     let Some(shells) = Shells::open() else { return };
-    let page = Page::read_blocks("src/manual/sharding.md");
+    let page = Page::read_blocks_of_part("src/manual/sharding.md", "".."Plain clients");
     let local = start_local(&shells, page.command("mayfly local"));
     shells.run_until(0, page.command("redis-cli -c"), "OK");
     let status = page.command("mayfly status");
@@ -40,6 +40,22 @@ fn the_page_on_sharding_can_be_typed() {
         run_on_several_machines(&shells, &page);
         enable(&shells, &page);
     });
+    page.check_complete(&[]);
+}
+
+#[test]
+fn the_section_on_plain_clients_can_be_typed() {
+    let Some(shells) = Shells::open() else { return };
+    let page = Page::read_blocks_of_part("src/manual/sharding.md", "Plain clients".."");
+    let (node, _lines) = shells.start(0, "mayfly node --init-now");
+    for start in ["CONFIG SET plain-clients", "CONFIG SET maxmemory-policy"] {
+        shells.run_until(0, &ask("127.0.0.1:5001", page.command(start)), "OK");
+    }
+    stop(node);
+    let local = start_local(&shells, page.command("mayfly local"));
+    shells.run_until(0, page.command("redis-cli -p 5001"), "OK");
+    shells.run_until(0, page.command("redis-cli -p 5009"), "1\n2\n3");
+    stop(local);
     page.check_complete(&[]);
 }
 

@@ -29,8 +29,8 @@ QUICK = "--set preStopSeconds=2"
 
 
 def manual(heading):
-    """The shell blocks that follow a heading of the manual's Kubernetes page."""
-    page = (TOP / "src/manual/kubernetes.md").read_text()
+    """The shell blocks that follow a heading of the manual's page on deployment."""
+    page = (TOP / "src/manual/deploy.md").read_text()
     [section] = re.findall(f"^#+ {heading}\n(.*?)(?=^#+ |\\Z)", page, re.MULTILINE | re.DOTALL)
     return re.findall("```sh\n(.*?)```", section, re.DOTALL)
 

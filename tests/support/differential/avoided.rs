@@ -272,8 +272,8 @@ pub const AVOIDED: &[Avoided] = &[
     },
     Avoided {
         commands: "json.*",
-        reason: "Documents and paths have [limits][json#limits]. In `=~`, escapes work, and an \
-                 invalid pattern is an error",
+        reason: "Documents and paths have [limits][recipes#json-documents]. In `=~`, escapes \
+                 work, and an invalid pattern is an error",
         only: REDIS,
         drops: None,
     },

@@ -5,8 +5,8 @@ use super::sweep::{Circumstances, Step, Sweeper};
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol::Resp2;
 use crate::engine::testing::{advance, apply, engine, flat, run_words_in, send, words};
-use crate::engine::types::string::compression::tests::{noise, session, trained};
 use crate::engine::types::string::compression::LENGTHS;
+use crate::engine::types::string::compression::tests::{noise, session, trained};
 use crate::level::Level;
 
 struct Leader {
