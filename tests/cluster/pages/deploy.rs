@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
+use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
@@ -13,6 +14,8 @@ use crate::wait::{self, LONG};
 
 const PAGE: &str = "src/manual/deploy.md";
 const BALANCER_PORT: u16 = 6379;
+/// Two rounds at the longest default timeout. Any node can fail its probe for that long.
+const ELECTION: Duration = Duration::from_millis(1600);
 
 /// Returns `None`, and reports a skip, without HAProxy or namespaces.
 fn open() -> Option<Shells> {
@@ -75,12 +78,14 @@ fn survive_a_frozen_leader(shells: &Shells, nodes: &[Process]) {
     let leader = wait::until("a leader", LONG, || {
         clients.iter_mut().position(|it| it.info("raft_role").as_deref() == Some("leader"))
     });
+    let frozen = Instant::now();
     nodes[leader].signal(Signal::STOP);
     let mut stranded = clients.remove(leader);
     stranded.set_timeout(LONG).unwrap();
     // The signal takes a moment to stop all threads.
     let error = wait::until("a disconnect", LONG, || stranded.try_call("PING").err());
     assert!(![ErrorKind::WouldBlock, ErrorKind::TimedOut].contains(&error.kind()), "it hangs");
+    assert!(frozen.elapsed() > ELECTION, "the checks would not outlast an election");
     // By now, HAProxy has probed every node throughout the election.
     for survivor in &mut clients {
         wait::until_true("a write", LONG, || {
