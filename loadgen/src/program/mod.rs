@@ -68,6 +68,11 @@ fn parse() -> Result<BenchOptions, clap::Error> {
     if let Some(text) = options.uri.clone() {
         url::apply(&text, &mut options).map_err(invalid)?;
     }
+    let exported = || std::env::var("REDISCLI_AUTH").ok().filter(|it| !it.is_empty());
+    options.password = options.password.or_else(exported);
+    if options.user.is_some() && options.password.is_none() && options.uri.is_none() {
+        return Err(invalid("--user needs a password: use --pass or REDISCLI_AUTH".to_owned()));
+    }
     Ok(options)
 }
 

@@ -115,11 +115,11 @@ pub struct BenchOptions {
     /// Port for hosts given without one
     #[arg(short, long, default_value_t = PORT_DEFAULT)]
     pub port: u16,
-    /// Password to authenticate with
+    /// Password to authenticate with [default: $REDISCLI_AUTH]
     #[arg(short = 'a', long = "pass")]
     pub password: Option<String>,
     /// ACL user name to authenticate as
-    #[arg(long, requires = "password")]
+    #[arg(long)]
     pub user: Option<String>,
     /// Database number to select
     #[arg(long, default_value_t = 0)]
@@ -501,7 +501,7 @@ impl BenchOptions {
     pub fn login(&self) -> Login {
         Login {
             user: self.user.clone(),
-            password: self.password.clone(),
+            password: self.password.clone().or(self.user.as_ref().map(|_| String::new())),
             database: self.dbnum,
             transport: self.transport.clone(),
         }

@@ -21,9 +21,6 @@ pub(crate) fn apply(text: &str, options: &mut BenchOptions) -> Result<(), String
     (options.hosts, options.port) = (vec![url.host], url.port);
     options.user = options.user.take().or(url.user);
     options.password = options.password.take().or(url.password);
-    if options.user.is_some() {
-        options.password.get_or_insert_default();
-    }
     Ok(())
 }
 

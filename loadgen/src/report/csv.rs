@@ -16,7 +16,33 @@ pub fn row(outcome: &Outcome) -> String {
         quantile(0.99),
         ms(histogram.max()),
     ];
-    let title = outcome.title.replace('"', "\"\"");
+    let title = cell(&outcome.title);
     let numbers = numbers.map(|number| format!("\"{number:.3}\"")).join(",");
     format!("\"{title}\",\"{:.2}\",{numbers}", outcome.measured.rate())
+}
+
+/// The content of a quoted cell that a spreadsheet shows as text, on one line.
+fn cell(text: &str) -> String {
+    let is_formula = text.trim_start().starts_with(['=', '+', '-', '@']);
+    let mut cell = String::from(if is_formula { "'" } else { "" });
+    for character in text.chars() {
+        match character {
+            '"' => cell.push_str("\"\""),
+            _ if character.is_control() => cell.extend(character.escape_default()),
+            _ => cell.push(character),
+        }
+    }
+    cell
+}
+
+#[test]
+fn a_title_stays_text() {
+    for (title, expected) in [
+        ("SET a=1 é", "SET a=1 é"),
+        ("=1+\"2\"", "'=1+\"\"2\"\""),
+        (" @a", "' @a"),
+        ("\t-1\r\n\x1b", r"'\t-1\r\n\u{1b}"),
+    ] {
+        assert_eq!(cell(title), expected);
+    }
 }

@@ -91,6 +91,26 @@ fn a_wrong_placeholder_gets_a_warning() {
 }
 
 #[test]
+fn the_exported_password_applies_unless_another_is_given() {
+    let (folder, redis, server) = start("exported");
+    let client = &mut Client::connect(redis.address.port());
+    client.call("ACL SETUSER me on >sesame ~* +@all");
+    client.call("CONFIG SET requirepass sesame");
+    for (login, exported, code) in [
+        (server.clone(), "sesame", 0),
+        (format!("{server} --user me"), "sesame", 0),
+        (format!("-u redis://me:sesame@{}", redis.address), "wrong", 0),
+        (format!("{server} -a sesame"), "wrong", 0),
+        (server.clone(), "wrong", 1),
+        (format!("{server} --user me"), "", 2),
+    ] {
+        let mut command = folder.command(&format!("{login} -n 5 incr n"));
+        let output = command.env("REDISCLI_AUTH", exported).output().unwrap();
+        assert_eq!(output.status.code(), Some(code), "{login} {exported}: {output:?}");
+    }
+}
+
+#[test]
 fn a_url_logs_in_and_its_password_is_never_shown() {
     let (folder, redis, _) = start("url");
     let client = &mut Client::connect(redis.address.port());

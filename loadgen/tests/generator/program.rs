@@ -21,9 +21,9 @@ impl Folder {
         Self(path)
     }
 
-    fn command(&self, line: &str) -> Command {
+    pub fn command(&self, line: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_mayfly-loadgen"));
-        command.args(line.split_whitespace()).current_dir(&self.0);
+        command.args(line.split_whitespace()).current_dir(&self.0).env_remove("REDISCLI_AUTH");
         command
     }
 
