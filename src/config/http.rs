@@ -88,13 +88,10 @@ impl HttpConfig {
 }
 
 fn read_password(path: PathBuf) -> Result<String, HttpError> {
-    let utf8 = |bytes| String::from_utf8(bytes).map_err(io::Error::other);
-    match text_file::read(&path, text_file::BYTES_MAX).and_then(utf8) {
+    match text_file::read_secrets(&path).map(<[String; 1]>::try_from) {
+        Ok(Ok([password])) => Ok(password),
+        Ok(Err(_)) => Err(HttpError::NoPassword(path)),
         Err(source) => Err(HttpError::Unreadable { path, source }),
-        Ok(text) => match text.trim_end_matches('\n') {
-            line if line.is_empty() || line.contains('\n') => Err(HttpError::NoPassword(path)),
-            line => Ok(line.to_owned()),
-        },
     }
 }
 

@@ -567,7 +567,8 @@ fn files_are_read_in_any_encoding() {
     for bytes in with_comments("a 127.0.0.1:5001\nb 127.0.0.1:5002\n") {
         assert_eq!(load("--name a --cluster-config-file", bytes).start, listed);
     }
-    for bytes in encodings("caf\u{e9}\n") {
+    for bytes in ["caf\u{e9}\n", "caf\u{e9}  \n", "\ncaf\u{e9}\n  "].into_iter().flat_map(encodings)
+    {
         assert_eq!(load("--http-password-file", bytes).http.password.unwrap(), "caf\u{e9}");
     }
 }

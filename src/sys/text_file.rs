@@ -38,6 +38,25 @@ pub fn read_lossy(path: &Path) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&read(path, BYTES_MAX)?).into_owned())
 }
 
+/// Reads a file of passwords or secrets, one on each line. Blank lines and the whitespace around a
+/// secret are dropped, since editors add them unseen. No error quotes the content.
+pub(crate) fn read_secrets(path: &Path) -> io::Result<Vec<String>> {
+    secrets_of(&read(path, BYTES_MAX)?)
+}
+
+fn secrets_of(bytes: &[u8]) -> io::Result<Vec<String>> {
+    let secret = |(line, number): (&[u8], usize)| match str::from_utf8(line) {
+        // Text has NUL bytes if it is UTF-16 without a byte order mark.
+        Ok(text) if !text.contains('\0') => Ok(text.trim().to_owned()),
+        _ => {
+            let message = format!("line {number} is not UTF-8 text; save the file as UTF-8");
+            Err(io::Error::new(ErrorKind::InvalidData, message))
+        }
+    };
+    let lines = bytes.split(|byte| *byte == b'\n').zip(1..).map(secret);
+    lines.filter(|line| !line.as_ref().is_ok_and(String::is_empty)).collect()
+}
+
 fn decode(bytes: Vec<u8>) -> Vec<u8> {
     let utf8 = match bytes[..] {
         [0xff, 0xfe, ..] => from_utf16(&bytes, u16::from_le_bytes),
@@ -98,6 +117,18 @@ mod tests {
     fn other_bytes_are_preserved() {
         for bytes in [&b" caf\xe9\t\n"[..], b"a\0b\0", "a\n\u{feff}b".as_bytes()] {
             assert_eq!(decode(bytes.to_vec()), bytes);
+        }
+    }
+
+    #[test]
+    fn secrets_lose_the_whitespace_around_them() {
+        for text in ["a b\nc", "a b \t\nc\u{a0}\n", "\n  a b\n\nc\n  \n", "a b\nc\n "] {
+            for bytes in encodings(text) {
+                assert_eq!(secrets_of(&decode(bytes)).unwrap(), ["a b", "c"], "{text:?}");
+            }
+        }
+        for bytes in [&b"a\ncaf\xe9"[..], b"\na\0b\0"] {
+            assert!(secrets_of(bytes).unwrap_err().to_string().starts_with("line 2 is not UTF-8"));
         }
     }
 

@@ -39,12 +39,22 @@ impl Files {
     }
 
     /// Reads a text file. Invalid UTF-8 becomes U+FFFD.
-    pub(crate) fn text(&mut self, path: &Path) -> Result<String, TlsError> {
+    fn text(&mut self, path: &Path) -> Result<String, TlsError> {
         let bytes = text_file::read(path, FILE_BYTES_MAX)
             .map_err(|source| TlsError::Io { path: path.to_owned(), source })?;
         self.0.update(path.as_os_str().as_encoded_bytes());
         self.0.update(&bytes);
         Ok(String::from_utf8_lossy(&bytes).into_owned())
+    }
+
+    /// The secrets in a file, one on each line.
+    pub(crate) fn secrets(&mut self, path: &Path) -> Result<String, TlsError> {
+        let secrets = text_file::read_secrets(path)
+            .map_err(|source| TlsError::Io { path: path.to_owned(), source })?
+            .join("\n");
+        self.0.update(path.as_os_str().as_encoded_bytes());
+        self.0.update(secrets.as_bytes());
+        Ok(secrets)
     }
 
     pub(crate) fn sections(&mut self, path: &Path) -> Result<Vec<pem::Pem>, TlsError> {

@@ -105,7 +105,7 @@ impl Keys {
             (None, "") => None,
             (None, secret) => Some(secret::derive(secret)?),
             (Some(path), "") => {
-                Some(secret::derive(&files.text(path)?).map_err(|error| problem(path, error))?)
+                Some(secret::derive(&files.secrets(path)?).map_err(|error| problem(path, error))?)
             }
             _ => return Err(setting("set either cluster-secret or cluster-secret-file, not both")),
         };
