@@ -119,9 +119,9 @@ impl Users {
     fn stop_seeding(&mut self, env: &Env) {
         self.is_seeding = false;
         if configured_users(env).to_seed() != self.current.to_seed() {
-            log::warn!(
-                "ignoring the ACL users in this node's configuration: the cluster already has \
-                 different users; change them with ACL SETUSER"
+            // ACL SETUSER causes this too. A node whose users were edited is refused when it joins.
+            log::info!(
+                "using the cluster's ACL users, which differ from this node's configuration"
             );
         }
     }
