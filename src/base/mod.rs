@@ -7,6 +7,7 @@ pub(crate) mod error_code;
 pub(crate) mod glob;
 pub(crate) mod hashing;
 pub mod limits;
+pub(crate) mod printable;
 pub mod random;
 pub mod resp;
 pub(crate) mod shared_bytes;

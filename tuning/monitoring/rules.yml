@@ -81,7 +81,7 @@ groups:
           summary: "{{ $labels.job }}{{ with $labels.shard }}/{{ . }}{{ end }} has no recent backup"
           description: >-
             Check that "mayfly backup --every" is running, and read its log; its disk may be full.
-            If the schedule was ended on purpose, send REPLCONF backup-every 0 to any node.
+            If the schedule was ended on purpose, "mayfly status" shows how to clear this alert.
 
       - alert: MayflyBackupFailing
         expr: mayfly_health_condition{condition="backup_failing"} == 1
@@ -149,7 +149,7 @@ groups:
             {{ $value }} of its voters
           description: >-
             The cluster is serving, but tolerates fewer failures. Do not restart any other node.
-            Restart the missing one, or remove it with RAFT.NODE REMOVE. "mayfly status" names it.
+            Restart the missing one. "mayfly status" names it, and shows how to remove it for good.
 
       - alert: MayflyNodeNotServing
         expr: mayfly_serves == 0
@@ -243,36 +243,53 @@ groups:
 
       - alert: MayflyMaxmemoryNear
         expr: >-
-          redis_memory_used_dataset_bytes / (redis_memory_max_bytes > 0) > 0.9 and mayfly_is_leader
-          == 1 and on (job, instance) redis_instance_info{maxmemory_policy="noeviction"}
+          max by (namespace, job, shard) (mayfly_health_condition{condition="maxmemory_near"}) == 1
+          unless on (namespace, job, shard)
+          mayfly_db_unevictable_bytes / (mayfly_db_limit_bytes > 0) > 0.9
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ $labels.job }}{{ with $labels.shard }}/{{ . }}{{ end }} is at
-            {{ $value | humanizePercentage }} of maxmemory
+            Keys that cannot be evicted fill over 90% of
+            {{ $labels.job }}{{ with $labels.shard }}/{{ . }}{{ end }}
           description: >-
-            Eviction is off, so writes will be refused at the limit. Raise maxmemory, delete keys,
-            or choose another maxmemory-policy.
+            Writes will be refused at the limit. "mayfly status --keys" shows the keys. Delete them,
+            raise the limit, or choose a maxmemory-policy that covers them.
 
       - alert: MayflyDatabaseLimitNear
         expr: >-
-          (mayfly_db_used_bytes / (mayfly_db_limit_bytes > 0) > 0.9
-          and (mayfly_db_protected == 1 or mayfly_db_protected and on (job, instance)
-          redis_instance_info{maxmemory_policy="noeviction"})
-          or sum without (db) (mayfly_db_used_bytes * mayfly_db_protected)
-          / (mayfly_memory_bound_bytes > 0) > 0.9)
+          mayfly_db_unevictable_bytes / (mayfly_db_limit_bytes > 0) > 0.9
           and on (job, instance) mayfly_is_leader == 1
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ $labels.job }}{{ with $labels.shard }}/{{ . }}{{ end }}:
-            {{ or $labels.db "protected data" }} is at {{ $value | humanizePercentage }} of its
-            limit
+            {{ $labels.job }}{{ with $labels.shard }}/{{ . }}{{ end }}: {{ $labels.db }} is at
+            {{ $value | humanizePercentage }} of its limit
           description: >-
             These keys are never evicted, so writes will be refused at the limit. Delete keys, or
-            raise maxmemory-databases or maxmemory.
+            raise maxmemory-databases.
+
+      - alert: MayflyCacheShrunk
+        expr: >-
+          max by (namespace, job, shard) (mayfly_health_condition{condition="cache_shrunk"}) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            One voter limits the cache of {{ $labels.job }}{{ with $labels.shard }}/{{ . }}{{ end }}
+          description: >-
+            Keys are evicted earlier than planned. "mayfly status" names the voter, the cause and
+            the memory that it needs.
+
+      - alert: MayflyClientsPaused
+        expr: mayfly_health_condition{condition="clients_paused"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "CLIENT PAUSE is holding back the clients of {{ $labels.instance }}"
+          description: >-
+            Their requests wait until its timeout. "mayfly status" shows the command that ends it.
 
       - alert: MayflyDataDiffers
         expr: max by (namespace, job, shard) (max_over_time(mayfly_data_differs[15m])) == 1

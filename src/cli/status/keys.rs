@@ -7,19 +7,19 @@ use std::time::{Duration, Instant};
 use super::table;
 use crate::cli::target::Target;
 use crate::node::overview::{
-    LATENCY_WINDOW_MS, Overview, PREFIX_SECTIONS, PrefixPoll, Prefixes, Shards, Survey, age,
+    Fact, LATENCY_WINDOW_MS, Overview, PREFIX_SECTIONS, PrefixPoll, Prefixes, Shards, Survey, age,
 };
 use crate::node::report::info::human;
 use crate::node::shared::stats::key_search::RESULT_FRESH;
-use crate::node::shared::stats::prefixes::Totals;
+use crate::node::shared::stats::prefixes::{Family, Totals};
 
 const POLL_PAUSE: Duration = Duration::from_millis(200);
 
 /// After this long, a user at a terminal is told what the command is waiting for.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
-const HEADINGS: [&str; 9] =
-    ["DB", "KEYS", "BYTES", "SHARE", "NO TTL", "IDLE", "SAVED", "SAVABLE", "PREFIX"];
+const HEADINGS: [&str; 10] =
+    ["DB", "KEYS", "BYTES", "SHARE", "NO TTL", "IDLE", "SAVED", "SAVABLE", "SKIPPED", "PREFIX"];
 
 pub(crate) struct KeyPoller {
     survey: Survey,
@@ -66,14 +66,15 @@ pub(crate) fn text(shards: &Shards, prefixes: &Prefixes) -> String {
                 lines.into_iter().map(move |line| format!("shard {}: {line}", shard.name))
             })),
         };
-        Some(all.join("\n"))
+        all.join("\n")
     };
     let facts = [
-        ("Data:", of_each(fullness)),
-        ("Latency (p99):", of_each(latency)),
-        ("Key prefixes:", Some(state(prefixes))),
+        ("Data", of_each(fullness)),
+        ("Latency (p99)", of_each(latency)),
+        ("Key prefixes", state(prefixes)),
     ];
-    format!("\n{}{}", table::facts(&facts, false), rows(prefixes))
+    let facts = table::facts(facts.into_iter().map(|(name, text)| Fact { name, text }));
+    format!("\n{facts}{}", rows(prefixes))
 }
 
 /// A database with its own limit evicts however empty the cluster is, so it gets a line too.
@@ -83,7 +84,13 @@ fn fullness(overview: &Overview) -> Vec<String> {
     let view = &overview.view;
     let all = view.number("mem_logical").map(|bytes| {
         let used = overview.data_bound().map_or_else(|| human(bytes), |bound| of(bytes, bound));
-        format!("{used}, {}", view.text("maxmemory_policy"))
+        let policy = view.text("maxmemory_policy");
+        match overview.unevictable_bytes() {
+            pinned @ 1.. if policy != "noeviction" => {
+                format!("{used}, {policy}; {} cannot be evicted", human(pinned))
+            }
+            _ => format!("{used}, {policy}"),
+        }
     });
     let limited = view.database_stats().filter_map(|(number, it)| {
         Some(format!("database {number}: {}", of(it.bytes as u64, it.limit? as u64)))
@@ -118,8 +125,8 @@ fn state(prefixes: &Prefixes) -> String {
 }
 
 /// The prefix comes last, so that a long one does not push the numbers off the screen.
-fn rows(Prefixes { table, .. }: &Prefixes) -> String {
-    let Some(total) = table.total() else { return String::new() };
+fn rows(prefixes: &Prefixes) -> String {
+    let Some(total) = prefixes.table.total() else { return String::new() };
     let cells = |database: Option<u8>, name: &str, it: Totals| {
         vec![
             database.map(|number| number.to_string()),
@@ -130,14 +137,25 @@ fn rows(Prefixes { table, .. }: &Prefixes) -> String {
             it.idle_bytes.map(|bytes| share(bytes, it.bytes)),
             Some(human(it.saved_bytes)),
             it.savable_bytes.map(human),
-            Some(if name.is_empty() { "(empty name)" } else { name }.to_owned()),
+            it.skip_reason().map(|reason| reason.name().to_owned()),
+            Some(name.to_owned()),
         ]
     };
-    let rows = table.rows.iter().map(|it| cells(Some(it.database), &it.pattern, it.totals));
-    let other = table.other.map(|it| cells(None, "(other prefixes)", it));
+    let (families, other) = prefixes.table.families();
+    let rows = outline(&families, 0).into_iter().map(|(depth, Family { row, .. })| {
+        let name = "  ".repeat(depth) + row.label().unwrap_or(&row.pattern);
+        cells(Some(row.database), &name, row.totals)
+    });
+    let other = other.map(|it| cells(None, "(other prefixes)", it));
     let rows = rows.chain(other).chain([cells(None, "(all keys)", total)]);
-    let table = table::columns(&HEADINGS, 0..HEADINGS.len() - 1, rows);
-    format!("\n{table}\nSAVED is what compress-values saves now, and SAVABLE what more it could.\n")
+    let table = table::columns(&HEADINGS, 0..HEADINGS.len() - 2, rows);
+    format!("\n{table}\n{}\n", prefixes.notes().join("\n"))
+}
+
+/// Each family with its depth, followed by its parts.
+fn outline(families: &[Family], depth: usize) -> Vec<(usize, &Family)> {
+    let with_parts = families.iter().map(|it| [vec![(depth, it)], outline(&it.parts, depth + 1)]);
+    with_parts.flatten().flatten().collect()
 }
 
 fn share(part: u64, whole: u64) -> String {

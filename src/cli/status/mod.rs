@@ -70,11 +70,8 @@ pub(crate) fn run(target: &Target, Output { json, watch, keys }: Output) -> Exit
         });
         let text = match (&overview, json) {
             (Ok(all), false) => {
-                let status = match all.own_name() {
-                    Some(_) => shards::text(all, has_password),
-                    None => table::text(&all.own, has_password),
-                };
-                status + &prefixes.map(|it| keys::text(all, &it)).unwrap_or_default()
+                let keys = prefixes.map(|it| keys::text(all, &it)).unwrap_or_default();
+                table::text(all, has_password) + &keys
             }
             (Ok(all), true) => all.to_json(prefixes.as_ref()).line(),
             (Err(why), false) => format!("UNKNOWN: {why}\n"),

@@ -3,9 +3,9 @@
 
 use std::ops::Range;
 
-use crate::node::overview::{Member, Overview, Warning, age};
+use crate::node::overview::{Fact, Member, Overview, Shards, Warning, age, size};
 
-pub(crate) const HEADINGS: [&str; 11] = [
+const HEADINGS: [&str; 11] = [
     "ID",
     "NODE",
     "ROLE",
@@ -20,35 +20,63 @@ pub(crate) const HEADINGS: [&str; 11] = [
 ];
 
 /// The columns from this one on hold numbers, and are aligned to the right.
-pub(crate) const FIRST_NUMBER: usize = 5;
+const FIRST_NUMBER: usize = 5;
 
-pub(crate) fn text(overview: &Overview, has_password: bool) -> String {
-    let summary = summary(overview, has_password);
-    let members =
-        columns(&HEADINGS, FIRST_NUMBER..HEADINGS.len(), overview.members.iter().map(row));
-    [headline(overview), members, summary].join("\n") + &warnings(&overview.warnings())
+pub(crate) fn text(shards: &Shards, has_password: bool) -> String {
+    let rows = shards.own.members.iter().map(|it| (None, row(it), it.zone()));
+    let tables = match shards.own_name() {
+        Some(_) => super::shards::tables(shards),
+        None => members(rows.collect()),
+    };
+    let flushed =
+        shards.of_each(Overview::recent_flushes).map(|text| Fact { name: "Flushed", text });
+    let text = "export it as REDISCLI_AUTH for these commands".to_owned();
+    let password = has_password.then_some(Fact { name: "Password", text });
+    let facts = facts(flushed.into_iter().chain(shards.facts()).chain(password));
+    [headline(shards), tables, facts].join("\n") + &warnings(&shards.warnings())
 }
 
-pub(crate) fn warnings(warnings: &[Warning]) -> String {
+fn warnings(warnings: &[Warning]) -> String {
     let mut text = String::new();
     for warning in warnings {
         text += &format!("\n{}: {}\n  {}\n", warning.severity.name(), warning.text, warning.advice);
         text.extend(warning.command.iter().map(|command| format!("    {command}\n")));
+        text.extend(warning.steps.iter().map(|(advice, it)| format!("  {advice}\n    {it}\n")));
     }
     text
 }
 
-fn headline(overview: &Overview) -> String {
-    let up = overview.members_up();
+fn headline(shards: &Shards) -> String {
+    let ([up, all], view) = (shards.members_up(), &shards.own.view);
+    let raft = match shards.own_name() {
+        Some(_) => String::new(),
+        None => {
+            format!(" term {}, level {},", view.text("raft_current_term"), view.text("raft_level"))
+        }
+    };
     format!(
-        "{}: {}, {up} of {} members up, term {}, level {}, keys {}\n",
-        overview.health().name().to_uppercase(),
-        overview.leader().map_or("no leader".to_owned(), |it| format!("leader {}", it.name())),
-        overview.members.len(),
-        overview.view.text("raft_current_term"),
-        overview.view.text("raft_level"),
-        overview.keys(),
+        "{}: {}, {up} of {all} members up,{raft} keys {}{}\n",
+        shards.health().name().to_uppercase(),
+        shards.leadership(),
+        shards.keys(),
+        shards.flush_alarm().map_or(String::new(), |it| format!("; {it}")),
     )
+}
+
+/// A member's shard, its [`row`] and its zone.
+pub(crate) type MemberRow<'a> = (Option<&'a str>, Vec<Option<String>>, Option<&'a str>);
+
+/// The columns for the shard and the zone appear only if a member has one.
+pub(crate) fn members(rows: Vec<MemberRow<'_>>) -> String {
+    let shard = rows.iter().find_map(|it| it.0).map(|_| "SHARD");
+    let zone = rows.iter().find_map(|it| it.2).map(|_| "ZONE");
+    let headings = [shard.as_slice(), &HEADINGS, zone.as_slice()].concat();
+    let first = usize::from(shard.is_some());
+    let cells = rows.into_iter().map(|(shard, row, zone)| {
+        let named = |name: &str| Some(name.to_owned());
+        Vec::from_iter(shard.map(named).into_iter().chain(row).chain(zone.map(named)))
+    });
+    columns(&headings, first + FIRST_NUMBER..first + HEADINGS.len(), cells)
 }
 
 /// A table whose columns in `numbers` are aligned to the right. A missing cell is shown as a dash.
@@ -98,74 +126,14 @@ pub(crate) fn row(member: &Member) -> Vec<Option<String>> {
     ]
 }
 
-fn summary(overview: &Overview, has_password: bool) -> String {
-    let restart = overview.restart_obstacle().map_or("yes".to_owned(), |why| format!("no ({why})"));
-    let gone: Vec<_> =
-        overview.voters_gone().map(|it| format!("{} ({})", it.id, it.address)).collect();
-    let gone = if gone.is_empty() { "none".to_owned() } else { gone.join(", ") };
-    let lines = [
-        ("Import:", overview.import()),
-        ("May restart a node:", Some(restart)),
-        ("Voters gone:", Some(gone)),
-        ("Memory needed:", memory_needed(overview)),
-        ("Single-threaded:", overview.folded()),
-        ("Cache:", cache(overview)),
-        ("Cluster age:", cluster_age(overview)),
-        ("Last backup:", overview.last_backup()),
-        ("Flushed:", overview.recent_flushes()),
-        ("Cold start:", overview.cold_start()),
-        ("Back up with:", overview.backup_command()),
-        ("Send commands with:", call_command(overview)),
-    ];
-    facts(&lines, has_password)
-}
-
-fn cluster_age(Overview { view, .. }: &Overview) -> Option<String> {
-    let created = view.number("health_cluster_created_time")?;
-    let origin = view.number("health_restored_from_time").map_or(String::new(), |time| {
-        format!(", restored from a backup that was {} old", age(created.saturating_sub(time)))
-    });
-    Some(age(view.number("health_cluster_age_seconds")?) + &origin)
-}
-
-/// How to send the server commands that advice mentions.
-pub(crate) fn call_command(overview: &Overview) -> Option<String> {
-    (!overview.warnings().is_empty())
-        .then(|| overview.tool("call", overview.asked_at(), &["COMMAND"]))
-}
-
-/// One line for each fact that is known. Further lines of a fact are indented.
-pub(crate) fn facts(facts: &[(&str, Option<String>)], has_password: bool) -> String {
-    let password = has_password.then(|| "export it as REDISCLI_AUTH for these commands".to_owned());
-    let mut text = String::new();
-    for (name, value) in facts.iter().chain([&("Password:", password)]) {
-        for (position, line) in value.iter().flat_map(|it| it.lines()).enumerate() {
-            text += &format!("{:20}{line}\n", if position == 0 { name } else { "" });
+/// Further lines of a fact are indented.
+pub(crate) fn facts(facts: impl Iterator<Item = Fact>) -> String {
+    let mut all = String::new();
+    for Fact { name, text } in facts {
+        let mut label = format!("{name}:");
+        for line in text.lines() {
+            all += &format!("{:20}{line}\n", std::mem::take(&mut label));
         }
     }
-    text
-}
-
-fn cache(overview: &Overview) -> Option<String> {
-    let ([hits, misses], evicted) = (overview.hits_and_misses(), overview.evicted_keys());
-    let reads = hits.saturating_add(misses);
-    let ratio = match (reads, evicted) {
-        (0, 0) => return None,
-        (0, _) => "no reads".to_owned(),
-        _ => format!("{:.1}% hits in {reads} reads", 100.0 * hits as f64 / reads as f64),
-    };
-    Some(format!("{ratio}, {evicted} keys evicted (since the nodes started)"))
-}
-
-fn memory_needed(overview: &Overview) -> Option<String> {
-    let [total, data, log, buffers] =
-        ["total", "data", "log", "buffers"].map(|name| overview.memory_needed(name).map(size));
-    Some(format!("{} on each node (data {}, log {}, buffers {})", total?, data?, log?, buffers?))
-}
-
-pub(crate) fn size(bytes: u64) -> String {
-    match bytes.div_ceil(1 << 20) {
-        megabytes @ ..1024 => format!("{megabytes}M"),
-        megabytes => format!("{:.1}G", megabytes as f64 / 1024.0),
-    }
+    all
 }

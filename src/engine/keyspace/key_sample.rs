@@ -10,6 +10,7 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
+use super::skip_reason::SkipReason;
 use super::{EntryRef, Keyspace};
 use crate::base::random::Random;
 use crate::engine::types::string::compression::{SAMPLE_BYTES, estimate};
@@ -29,12 +30,13 @@ pub(crate) struct SampledKey {
     pub(crate) is_cut: bool,
     pub(crate) bytes: u64,
     pub(crate) has_ttl: bool,
-    /// `None` if the policy does not record reads.
+    /// `None` if its last use is not recorded.
     pub(crate) is_idle: Option<bool>,
     /// What compression has saved.
     pub(crate) saved_bytes: u64,
     /// The length of a plain value that could be compressed; otherwise 0.
     pub(crate) compressible_bytes: u64,
+    pub(crate) skip_reason: Option<SkipReason>,
     value: Option<Box<[u8]>>,
     weight: f64,
 }
@@ -99,7 +101,7 @@ impl KeySample {
                 is_cut: entry.key.len() > HEAD_BYTES_MAX,
                 bytes,
                 has_ttl: entry.deadline_ms != 0,
-                is_idle: keyspace.usage.is_idle(entry.stamp),
+                is_idle: keyspace.usage.is_idle(entry.stamp, keyspace.memory()),
                 weight,
                 ..SampledKey::default()
             };
@@ -114,9 +116,7 @@ impl KeySample {
         at: usize,
         fraction: f64,
     ) {
-        let (Some(len), key) = (keyspace.plain_len(entry.value), &mut self.keys[at]) else {
-            return;
-        };
+        let (len, key) = (keyspace.plain_len(entry.value).unwrap_or(0), &mut self.keys[at]);
         if let Some(compressed) = entry.value.compressed() {
             key.saved_bytes = len.saturating_sub(compressed.stored.len()) as u64;
         } else if keyspace.is_compressible(database, entry) {
@@ -126,6 +126,8 @@ impl KeySample {
                 self.copied_bytes += len;
                 key.value = super::plain_of(entry.value).map(|it| it.to_vec().into());
             }
+        } else {
+            key.skip_reason = Some(SkipReason::of(keyspace, database, entry));
         }
     }
 

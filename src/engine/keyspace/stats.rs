@@ -18,6 +18,8 @@ pub struct KeyspaceStats {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DatabaseStats {
     pub(crate) bytes: usize,
+    /// The part that the policy cannot evict. It may be a few seconds old.
+    pub(crate) unevictable_bytes: usize,
     pub(crate) limit: Option<usize>,
     pub(crate) is_protected: bool,
     /// It refuses growth because of its own limit.

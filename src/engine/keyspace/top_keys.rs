@@ -6,6 +6,7 @@
 
 use super::key_sample::KeySample;
 use super::{EntryRef, Keyspace};
+use crate::base::printable::printable;
 
 /// The length of each list.
 const TOP_LEN: usize = 10;
@@ -19,7 +20,7 @@ const NAME_BYTES_MAX: usize = 96;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TopKey {
     pub(crate) database: u8,
-    /// Printable ASCII with backslash escapes, and `…` in place of the middle of a long name.
+    /// Printable text with backslash escapes, and `…` in place of the middle of a long name.
     pub(crate) name: String,
     pub(crate) name_bytes: usize,
     pub(crate) type_name: &'static str,
@@ -96,7 +97,7 @@ impl KeySearch {
         };
         self.sample.offer(keyspace, (database, entry), (bytes, mean));
         self.biggest.offer(bytes, describe);
-        if let Some(counter) = counter {
+        if let Some(counter @ 1..) = counter {
             self.hottest.offer(counter, describe);
         }
     }
@@ -105,10 +106,14 @@ impl KeySearch {
 /// See [`TopKey::name`].
 pub(crate) fn shown(name: &[u8]) -> String {
     if name.len() <= NAME_BYTES_MAX {
-        return name.escape_ascii().to_string();
+        return printable(name);
     }
-    let (head, tail) = (&name[..NAME_BYTES_MAX / 2], &name[name.len() - NAME_BYTES_MAX / 2..]);
-    format!("{}…{}", head.escape_ascii(), tail.escape_ascii())
+    // Cuts between characters, if the name is UTF-8.
+    let is_start = |at: &usize| name[*at] & 0xc0 != 0x80;
+    let [head, tail] = [NAME_BYTES_MAX / 2, name.len() - NAME_BYTES_MAX / 2];
+    let head = (head - 3..=head).rfind(is_start).unwrap_or(head);
+    let tail = (tail..=tail + 3).find(is_start).unwrap_or(tail);
+    format!("{}…{}", printable(&name[..head]), printable(&name[tail..]))
 }
 
 #[cfg(test)]
@@ -156,6 +161,15 @@ mod tests {
     }
 
     #[test]
+    fn a_key_with_a_counter_of_zero_is_not_hot() {
+        let mut engine = engine();
+        check(&mut engine, "RAFT.SETTING SET maxmemory-policy allkeys-adaptive", "+OK\r\n");
+        check(&mut engine, "MSET unread v hot v", "+OK\r\n");
+        engine.keyspace.set_use_counter(0, b"hot", 1);
+        assert_eq!(names(&search(&engine.keyspace).0.hottest), ["0 hot"]);
+    }
+
+    #[test]
     fn a_key_that_is_seen_twice_is_listed_once() {
         let mut engine = engine();
         check(&mut engine, "SET k v", "+OK\r\n");
@@ -169,5 +183,7 @@ mod tests {
         assert_eq!(shown(b"a\n\xff\\"), r"a\n\xff\\");
         let long = ["a".repeat(48), "b".repeat(1000), "c".repeat(48)];
         assert_eq!(shown(long.concat().as_bytes()), format!("{}…{}", long[0], long[2]));
+        let text = shown(format!("a{}a", "é".repeat(99)).as_bytes());
+        assert_eq!(text, format!("a{0}…{0}a", "é".repeat(23)));
     }
 }

@@ -32,10 +32,14 @@ const MINUTES_MASK: u64 = USAGE_MASK >> COUNTER_BITS;
 /// evicted.
 const COUNTER_NEW: u64 = 5;
 
-/// The table by key prefix counts a key as idle after an hour without an access. The adaptive clock
-/// ticks every ten minutes, and more often while keys are being replaced.
+/// The table by key prefix counts a key as idle after an hour without an access. Under an adaptive
+/// policy it also does once this share of the cache has been replaced, as a divisor.
 const IDLE_SECONDS: u64 = 3600;
-const IDLE_TICKS: u32 = 6;
+const IDLE_SHARE: usize = 5;
+
+/// The adaptive clock also ticks with the log clock, so that a cache without insertions still
+/// learns which keys are recent.
+pub(super) const IDLE_TICK_MS: Millis = 10 * 60 * 1000;
 
 /// The LRU clock, the LFU settings and the state of an adaptive policy.
 pub(super) struct Usage {
@@ -240,12 +244,16 @@ impl Usage {
         self.seconds.get().wrapping_sub(stamp.usage()) & USAGE_MASK
     }
 
-    /// Whether an entry has not been used lately; `None` if reads are not recorded.
-    pub(crate) fn is_idle(&self, stamp: &Stamp) -> Option<bool> {
+    /// Whether an entry has not been used lately; `None` if that is not recorded.
+    pub(crate) fn is_idle(&self, stamp: &Stamp, data_bytes: usize) -> Option<bool> {
         Some(match &self.adaptive {
             _ if self.is_lrm => return None,
             _ if !self.counts => self.idle_seconds(stamp) >= IDLE_SECONDS,
-            Some(adaptive) => adaptive.age(stamp.usage()) >= IDLE_TICKS,
+            Some(adaptive) => {
+                // The access may have been up to a tick before the end of its tick.
+                let since = self.seconds.get().saturating_sub(IDLE_SECONDS - IDLE_TICK_MS / 1000);
+                adaptive.is_unused_since(stamp.usage(), since, (data_bytes / IDLE_SHARE) as u64)?
+            }
             None => self.idle_minutes(stamp) >= IDLE_SECONDS / 60,
         })
     }

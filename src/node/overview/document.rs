@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use super::flushes::RecentFlush;
 use super::json::Json;
-use super::{Info, Listed, Member, Migration, Overview, Prefixes, Shards, Warning};
+use super::{
+    Fact, Info, Listed, Member, Migration, Overview, Prefixes, Shards, Warning, merge_events,
+};
 use crate::base::address;
 use crate::engine::base::pools::Pool;
 use crate::engine::keyspace::DatabaseStats;
@@ -15,17 +18,44 @@ pub(crate) const COLUMNS: [&str; 4] =
 /// The counts since the previous point, which follow the [`COLUMNS`].
 pub(crate) const CACHE_COLUMNS: [&str; 3] = ["hits", "misses", "evictions"];
 
-/// Maximum events shown, across all members.
-const EVENTS_MAX: usize = 50;
-
 impl Shards {
     pub(crate) fn to_json(&self, prefixes: Option<&Prefixes>) -> Json {
         let prefixes = prefixes.map(|it| ("prefixes", it.to_json()));
-        Json::object(self.pairs().into_iter().chain([self.imports()]).chain(prefixes))
+        Json::object(self.pairs().into_iter().chain(self.of_all_shards()).chain(prefixes))
     }
 
-    fn imports(&self) -> (&'static str, Json) {
-        ("imports", Json::array(self.overviews().filter_map(|it| import(&it.view))))
+    /// The keys that cover all shards, and that a shard's own status lacks.
+    fn of_all_shards(&self) -> [(&'static str, Json); 4] {
+        let fact = |Fact { name, text }| {
+            Json::object([("name", name.into()), ("text", text.as_str().into())])
+        };
+        let flushes = self.overviews().flat_map(|overview| {
+            overview.flushes().into_iter().map(|it| flush(&it, overview.view.get("shard_name")))
+        });
+        [
+            ("summary", self.summary()),
+            ("imports", Json::array(self.overviews().filter_map(|it| import(&it.view)))),
+            ("flushes", Json::array(flushes)),
+            ("facts", Json::array(self.facts().into_iter().map(fact))),
+        ]
+    }
+
+    /// The worst shard counts, since it evicts or is slow whatever the others do.
+    fn summary(&self) -> Json {
+        let [up, members] = self.members_up().map(|count| count as u64);
+        let fullest = self.overviews().filter_map(Overview::full_percent).reduce(f64::max);
+        let [write_p99, read_p99] =
+            [0, 1].map(|at| self.overviews().filter_map(|it| it.recent_p99()?[at]).max());
+        Json::object([
+            ("leadership", self.leadership().as_str().into()),
+            ("flush_alarm", self.flush_alarm().as_deref().into()),
+            ("members_up", up.into()),
+            ("members", members.into()),
+            ("requests_per_second", requests_per_second(self.overviews()).into()),
+            ("full_percent", fullest.map(percent).into()),
+            ("write_p99_micros", write_p99.into()),
+            ("read_p99_micros", read_p99.into()),
+        ])
     }
 
     /// Like [`Self::to_json`], plus the recent history of each member of the first shard, and the
@@ -33,8 +63,8 @@ impl Shards {
     pub(crate) fn to_page_json(&self) -> Json {
         let ages = self.overviews().map(|it| it.view.number("health_backup_age_seconds"));
         let oldest = ages.collect::<Option<Vec<_>>>().and_then(|ages| ages.into_iter().max());
-        let more = [("backup_age_seconds", oldest.into()), self.imports(), self.own.history()];
-        Json::object(self.pairs().into_iter().chain(more))
+        let more = [("backup_age_seconds", oldest.into()), self.own.history()];
+        Json::object(self.pairs().into_iter().chain(self.of_all_shards()).chain(more))
     }
 
     /// The keys of an unsharded cluster remain. Those that are not replaced here describe the shard
@@ -80,6 +110,7 @@ impl Overview {
             ("level", view.number("raft_level").into()),
             ("keys", self.keys().into()),
             ("data_bytes", view.number("mem_logical").into()),
+            ("requests_per_second", requests_per_second([self].into_iter()).into()),
             ("write_p99_micros", write_p99.into()),
             ("read_p99_micros", read_p99.into()),
             ("cache", self.cache()),
@@ -107,6 +138,11 @@ impl Overview {
             ("policy", self.view.get("maxmemory_policy").into()),
             ("maxmemory_bytes", self.view.number("maxmemory").into()),
             ("bound_bytes", self.data_bound().into()),
+            ("data_bytes", self.view.number("mem_logical").into()),
+            ("full_percent", self.full_percent().map(percent).into()),
+            ("unevictable_bytes", self.unevictable_bytes().into()),
+            ("compresses", (self.view.number("compression_enabled") == Some(1)).into()),
+            ("saved_bytes", self.saved_bytes().into()),
         ])
     }
 
@@ -134,30 +170,31 @@ impl Overview {
         }))
     }
 
-    /// Newest first. Every member records cluster-wide events, so those are taken only from the
-    /// oldest member.
     fn events(&self) -> Json {
-        let infos = self.members.iter().filter_map(Member::info);
-        let mut infos: Vec<&Info> =
-            infos.filter(|it| it.get("timeline_points").is_some()).collect();
-        // Member ids are assigned in increasing order, so the oldest member comes first.
-        infos.sort_by_key(|info| info.number("raft_node_id"));
-        let mut events = Vec::new();
-        for (position, info) in infos.into_iter().enumerate() {
-            for line in info.numbered("timeline_event") {
-                if let [at, scope, tone, text] = line.splitn(4, ' ').collect::<Vec<_>>()[..]
-                    && (position == 0 || scope == "node")
-                {
-                    events.extend(age_ms(info, at).map(|age_ms| (age_ms, tone, text)));
-                }
-            }
-        }
-        events.reverse();
-        events.sort_by_key(|(age_ms, ..)| *age_ms);
-        Json::array(events.into_iter().take(EVENTS_MAX).map(|(age_ms, tone, text)| {
-            Json::object([("age_ms", age_ms.into()), ("tone", tone.into()), ("text", text.into())])
-        }))
+        let events = merge_events(self.members.iter().filter_map(Member::info));
+        Json::array(events.iter().map(|it| it.to_json()))
     }
+}
+
+fn requests_per_second<'a>(overviews: impl Iterator<Item = &'a Overview>) -> u64 {
+    let members = overviews.flat_map(|it| &it.members);
+    members.filter_map(|it| it.number("instantaneous_ops_per_sec")).fold(0, u64::saturating_add)
+}
+
+fn percent(value: f64) -> Json {
+    Json::number(format_args!("{value:.1}"))
+}
+
+fn flush(flush: &RecentFlush, shard: Option<&str>) -> Json {
+    Json::object([
+        ("shard", shard.into()),
+        ("time_ms", flush.time_ms.into()),
+        ("age_seconds", flush.age_seconds.into()),
+        ("text", flush.text.as_str().into()),
+        ("advice", flush.advice.as_str().into()),
+        ("command", flush.command.as_deref().into()),
+        ("is_alarming", flush.is_alarming.into()),
+    ])
 }
 
 /// Times are converted to ages, so that the machines' clocks do not have to agree.
@@ -205,6 +242,7 @@ fn member(member: &Member, overview: &Overview) -> Json {
         ("id", member.id.into()),
         ("name", member.name().into()),
         ("address", member.address.as_str().into()),
+        ("zone", member.zone().into()),
         ("role", member.role.name().into()),
         ("state", member.state().into()),
         ("lag_entries", member.lag.into()),
@@ -224,12 +262,16 @@ fn member(member: &Member, overview: &Overview) -> Json {
 }
 
 fn warning(warning: &Warning) -> Json {
+    let step = |(advice, command): &(String, String)| {
+        Json::object([("advice", advice.as_str().into()), ("command", command.as_str().into())])
+    };
     Json::object([
         ("condition", warning.condition.name.into()),
         ("severity", warning.severity.name().into()),
         ("text", warning.text.as_str().into()),
         ("advice", warning.advice.as_str().into()),
         ("command", warning.command.as_deref().into()),
+        ("steps", Json::array(warning.steps.iter().map(step))),
     ])
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Overview, age, part};
+use super::{Overview, Shards, age, part};
 use crate::backup::cold_start::mistakes::{name, size_and_user};
 use crate::backup::cold_start::{File, Source};
 use crate::backup::stamp::{stamp, time};
@@ -11,6 +11,21 @@ use crate::numbers::Millis;
 use crate::shard::SlotSet;
 
 const SHOWN_MAX: usize = 3;
+
+/// For this long, a flush that may be a mistake is part of the verdict.
+const ALARM_SECONDS: u64 = 24 * 3600;
+
+pub(crate) struct RecentFlush {
+    pub(crate) time_ms: Millis,
+    pub(crate) age_seconds: u64,
+    /// Its databases, its size and its user.
+    pub(crate) text: String,
+    pub(crate) advice: String,
+    pub(crate) command: Option<String>,
+    pub(crate) is_refilled: bool,
+    /// Whether it may be a recent mistake that nobody has undone.
+    pub(crate) is_alarming: bool,
+}
 
 /// The databases that one log entry has flushed.
 #[derive(Default)]
@@ -21,9 +36,31 @@ struct Event {
     rank: usize,
 }
 
+impl Shards {
+    /// What the verdict adds about the last alarming flush. A flush is often intended, so it does
+    /// not affect the health.
+    pub(crate) fn flush_alarm(&self) -> Option<String> {
+        let flushes = self.overviews().flat_map(Overview::flushes).filter(|it| it.is_alarming);
+        Some(format!("data was flushed {} ago", age(flushes.map(|it| it.age_seconds).min()?)))
+    }
+}
+
 impl Overview {
-    /// One or two lines for each, newest first.
+    /// [`Self::flushes`], in one or two lines each.
     pub(crate) fn recent_flushes(&self) -> Option<String> {
+        let lines = self.flushes().into_iter().map(|it| {
+            let command = it.command.map_or(String::new(), |command| format!(":\n{command}"));
+            format!("{} ago, {}; {}{command}", age(it.age_seconds), it.text, it.advice)
+        });
+        lines.reduce(|all, next| all + "\n" + &next)
+    }
+
+    /// Newest first.
+    pub(crate) fn flushes(&self) -> Vec<RecentFlush> {
+        self.flush_events().unwrap_or_default().iter().map(|it| self.describe_flush(it)).collect()
+    }
+
+    fn flush_events(&self) -> Option<Vec<Event>> {
         let mut events: BTreeMap<u64, Event> = BTreeMap::new();
         for (rank, line) in self.view.numbered("health_flush").enumerate() {
             let number = |name| part(line, name).parse::<u64>().ok();
@@ -52,23 +89,38 @@ impl Overview {
         events.sort_by_key(|it| it.rank);
         events.truncate(SHOWN_MAX);
         events.sort_by(|a, b| b.flushes[0].index.cmp(&a.flushes[0].index));
-        Some(Vec::from_iter(events.iter().map(|it| self.describe_flush(it))).join("\n"))
+        Some(events)
     }
 
-    fn describe_flush(&self, Event { flushes, age_seconds, .. }: &Event) -> String {
+    fn describe_flush(&self, Event { flushes, age_seconds, .. }: &Event) -> RecentFlush {
         let databases = BTreeSet::from_iter(flushes.iter().map(|it| it.database));
         let keys = flushes.iter().map(|it| it.keys).fold(0, u64::saturating_add);
-        let (size, ago) = (size_and_user(keys, &flushes[0].user), age(*age_seconds));
-        let since = if flushes.iter().all(|it| it.is_refilled) { ", since refilled" } else { "" };
-        let fact = format!("{ago} ago, {} ({size}){since}", name(&databases));
-        let Some((remark, mut arguments)) = self.source_of_undo(flushes) else {
-            return format!("{fact}; no node has a copy");
+        let size = size_and_user(keys, &flushes[0].user);
+        let is_refilled = flushes.iter().all(|it| it.is_refilled);
+        let since = if is_refilled { ", since refilled" } else { "" };
+        let (advice, command) = match self.source_of_undo(flushes) {
+            None => ("no node has a copy".to_owned(), None),
+            Some((remark, mut arguments)) => {
+                arguments.push("--keep-existing".to_owned());
+                if databases.len() == 1 {
+                    arguments.extend(["--from-database".into(), flushes[0].database.to_string()]);
+                }
+                let command = self.tool("restore", &self.asked_at, &arguments);
+                (format!("to undo it{remark}"), Some(command))
+            }
         };
-        arguments.push("--keep-existing".to_owned());
-        if databases.len() == 1 {
-            arguments.extend(["--from-database".to_owned(), flushes[0].database.to_string()]);
+        let is_open = |it: &Flush| !it.is_refilled && !it.is_cache;
+        RecentFlush {
+            time_ms: flushes[0].time_ms,
+            age_seconds: *age_seconds,
+            text: format!("{} ({size}){since}", name(&databases)),
+            advice,
+            command,
+            is_refilled,
+            is_alarming: *age_seconds < ALARM_SECONDS
+                && flushes[0].kind != FlushKind::Restoring
+                && flushes.iter().any(is_open),
         }
-        format!("{fact}; to undo it{remark}:\n{}", self.tool("restore", &self.asked_at, &arguments))
     }
 
     /// The arguments that select the newest data from before these flushes, and a remark on it.

@@ -140,8 +140,13 @@ impl Info {
                     "hits" => stats.hits = number,
                     "misses" => stats.misses = number,
                     "evicted_keys" => stats.evicted = number,
+                    "unevictable" => stats.unevictable_bytes = number as usize,
                     _ => {}
                 }
+            }
+            // Version 0.8 does not report it.
+            if stats.is_protected {
+                stats.unevictable_bytes = stats.bytes;
             }
             (database, stats)
         })

@@ -4,6 +4,8 @@
 //! An [`Overview`] covers one Raft cluster. A sharded cluster has one for each shard.
 
 mod document;
+mod events;
+mod facts;
 mod flushes;
 mod health;
 mod info;
@@ -22,6 +24,8 @@ use crate::engine::base::pools::Pools;
 
 pub(crate) use self::document::CACHE_COLUMNS;
 pub(crate) use self::document::COLUMNS;
+pub(crate) use self::events::merge_events;
+pub(crate) use self::facts::Fact;
 pub use self::health::Condition;
 pub(crate) use self::health::recovery::{command_line, redis_cli};
 pub(crate) use self::health::{Health, Warning};
@@ -71,6 +75,10 @@ pub(crate) struct Member {
     /// How many entries this member is behind the leader's log.
     pub(crate) lag: Option<u64>,
     pub(crate) answer: Answer,
+    /// Whether a new process at its address is joining this cluster, or looking for one.
+    has_restarted: bool,
+    /// Whether a newer member has its node name.
+    has_namesake: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -152,6 +160,8 @@ impl Overview {
             is_linked: true,
             lag: None,
             answer: Ok(first.clone()),
+            has_restarted: false,
+            has_namesake: false,
         });
         members.sort_by(|a, b| (&a.address, a.id).cmp(&(&b.address, b.id)));
         let infos = members.iter().filter_map(|it| Some((it.id, it.info()?)));
@@ -171,6 +181,13 @@ impl Overview {
 
     pub(crate) fn asked_at(&self) -> &str {
         &self.asked_at
+    }
+
+    /// The node that was queried first comes first.
+    fn serving_addresses(&self) -> Vec<String> {
+        let mut members = Vec::from_iter(self.members.iter().filter(|it| it.state() == "up"));
+        members.sort_by_key(|it| it.id != self.asked);
+        members.into_iter().map(|it| self.address_of(it).to_owned()).collect()
     }
 
     /// The advertised address may be unreachable from here, as with a forwarded port.
@@ -216,6 +233,26 @@ impl Overview {
             Some(bound) if is_cache => Some(bound),
             bound => bound.into_iter().chain(of_ceiling).min(),
         }
+    }
+
+    pub(crate) fn full_percent(&self) -> Option<f64> {
+        Some(100.0 * self.view.number("mem_logical")? as f64 / self.data_bound()? as f64)
+    }
+
+    /// The size of the keys that the policy cannot evict.
+    pub(crate) fn unevictable_bytes(&self) -> u64 {
+        if self.view.text("maxmemory_policy") == "noeviction" {
+            return self.view.number("mem_logical").unwrap_or(0);
+        }
+        let sizes = self.view.database_stats().map(|(_, it)| it.unevictable_bytes as u64);
+        sizes.fold(0, u64::saturating_add)
+    }
+
+    /// How much more memory the data would take without compression.
+    fn saved_bytes(&self) -> u64 {
+        let [plain, stored] = ["compressed_plain_bytes", "compressed_stored_bytes"]
+            .map(|field| self.view.number(field).unwrap_or(0));
+        plain.saturating_sub(stored)
     }
 
     /// The highest p99 that any member has had in a recent second, in microseconds: of writes, and
@@ -269,14 +306,29 @@ impl Member {
             info.number("raft_node_id") == Some(id)
                 && info.get("raft_dbid") == first.get("raft_dbid")
         };
-        let answer = match &answers[&address] {
-            Ok(info) if !is_same_node(info) => {
-                Err("a different node is running at this address".to_owned())
-            }
-            answer => answer.clone(),
+        let other = answers[&address].as_ref().ok().filter(|it| !is_same_node(it));
+        let is_newcomer = |it: &&Info| {
+            it.get("raft_dbid").is_none_or(|cluster| cluster == first.text("raft_dbid"))
         };
-        let role = Role::of(part(line, "voting"), part(line, "observer"));
-        Self { id, address, role, is_linked: false, lag: None, answer }
+        let newcomer = other.filter(is_newcomer);
+        let answer = match (other, newcomer) {
+            (_, Some(info)) => Err(format!(
+                "a new process is running at this address{}",
+                health::wait_reason(info)
+            )),
+            (Some(_), None) => Err("a node of another cluster is running at this address".into()),
+            (None, None) => answers[&address].clone(),
+        };
+        Self {
+            id,
+            address,
+            role: Role::of(part(line, "voting"), part(line, "observer")),
+            is_linked: false,
+            lag: None,
+            answer,
+            has_restarted: newcomer.is_some(),
+            has_namesake: part(line, "being_replaced") == "yes",
+        }
     }
 
     /// Fills in the connection state, lag and leadership that `view` reports for this member.
@@ -316,6 +368,10 @@ impl Member {
         self.text("health_version").or(self.text("mayfly_version"))
     }
 
+    pub(crate) fn zone(&self) -> Option<&str> {
+        self.text("availability_zone")
+    }
+
     fn votes(&self) -> bool {
         matches!(self.role, Role::Leader | Role::Follower)
     }
@@ -347,6 +403,14 @@ pub(crate) fn age(seconds: u64) -> String {
     let units = [(86_400, "d"), (3600, "h"), (60, "m")];
     let (length, unit) = units.into_iter().find(|it| seconds >= 2 * it.0).unwrap_or((1, "s"));
     format!("{}{unit}", seconds / length)
+}
+
+/// A size in whole MiB, rounded up, or in GiB.
+pub(crate) fn size(bytes: u64) -> String {
+    match bytes.div_ceil(1 << 20) {
+        megabytes @ ..1024 => format!("{megabytes}M"),
+        megabytes => format!("{:.1}G", megabytes as f64 / 1024.0),
+    }
 }
 
 /// The client addresses of the members other than the node whose INFO this is.

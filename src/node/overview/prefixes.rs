@@ -6,7 +6,8 @@
 use std::collections::BTreeMap;
 
 use super::{Answer, Info, Json, Overview, Shards, part};
-use crate::node::shared::stats::prefixes::{PrefixTable, Row, Totals};
+use crate::engine::keyspace::skip_reason::SkipReason;
+use crate::node::shared::stats::prefixes::{Family, PrefixTable, Row, Totals};
 
 pub(crate) const PREFIX_SECTIONS: &[&str] = &["raft", "prefixes"];
 
@@ -57,15 +58,6 @@ impl Shards {
             }
             None => vec![source(None, Some(&self.own))],
         })
-    }
-}
-
-impl Overview {
-    /// The node that was queried first comes first.
-    fn serving_addresses(&self) -> Vec<String> {
-        let mut members = Vec::from_iter(self.members.iter().filter(|it| it.state() == "up"));
-        members.sort_by_key(|it| it.id != self.asked);
-        members.into_iter().map(|it| self.address_of(it).to_owned()).collect()
     }
 }
 
@@ -148,21 +140,47 @@ fn table_of(info: &Info) -> PrefixTable {
     }
 }
 
+fn parts(totals: Totals) -> impl Iterator<Item = (&'static str, Json)> {
+    let reason = ("skip_reason", totals.skip_reason().map(SkipReason::name).into());
+    totals.parts().map(|(name, number)| (name, number.into())).into_iter().chain([reason])
+}
+
+fn family(Family { row, parts: nested }: &Family) -> Json {
+    let name = [
+        ("pattern", row.pattern.as_str().into()),
+        ("label", row.label().into()),
+        ("database", u64::from(row.database).into()),
+    ];
+    let nested = ("parts", Json::array(nested.iter().map(family)));
+    Json::object(name.into_iter().chain(parts(row.totals)).chain([nested]))
+}
+
 impl Prefixes {
-    pub(crate) fn to_json(&self) -> Json {
-        let parts = |totals: Totals| totals.parts().map(|(name, number)| (name, number.into()));
-        let row = |row: &Row| {
-            let database = ("database", u64::from(row.database).into());
-            let name = [("pattern", row.pattern.as_str().into()), database];
-            Json::object(name.into_iter().chain(parts(row.totals)))
+    /// The legend of the table.
+    pub(crate) fn notes(&self) -> Vec<String> {
+        let general = [
+            "* stands for any text. Indented rows are the largest parts of the row above.",
+            "Idle: unused for an hour, or while an adaptive policy replaced a fifth of the cache.",
+            "Saved: what compress-values saves now. Savable: what more it could save.",
+        ];
+        let is_shown = |it: &SkipReason| {
+            self.table.rows.iter().any(|row| row.totals.skip_reason() == Some(*it))
         };
+        let reasons = SkipReason::ALL.into_iter().filter(is_shown);
+        let reasons = reasons.map(|it| format!("Skipped as {}: {}.", it.name(), it.explanation()));
+        general.map(str::to_owned).into_iter().chain(reasons).collect()
+    }
+
+    pub(crate) fn to_json(&self) -> Json {
+        let (families, other) = self.table.families();
         Json::object([
             ("age_ms", self.age_ms.into()),
             ("is_searching", self.is_searching.into()),
             ("is_estimate", self.table.is_estimate.into()),
-            ("rows", Json::array(self.table.rows.iter().map(row))),
-            ("other", self.table.other.map(|it| Json::object(parts(it))).into()),
+            ("rows", Json::array(families.iter().map(family))),
+            ("other", other.map(|it| Json::object(parts(it))).into()),
             ("total", self.table.total().map(|it| Json::object(parts(it))).into()),
+            ("notes", Json::array(self.notes().iter().map(|it| it.as_str().into()))),
             ("problems", Json::array(self.problems.iter().map(|it| it.as_str().into()))),
         ])
     }

@@ -81,6 +81,26 @@ impl Shards {
         self.overviews().map(Overview::keys).fold(0, u64::saturating_add)
     }
 
+    /// How many members are up, and how many there are.
+    pub(crate) fn members_up(&self) -> [usize; 2] {
+        match self.own_name() {
+            None => [self.own.members_up(), self.own.members.len()],
+            Some(_) => [0, 1].map(|at| self.listed().iter().map(|it| it.members_up()[at]).sum()),
+        }
+    }
+
+    /// The leader, or how many shards have one.
+    pub(crate) fn leadership(&self) -> String {
+        if self.own_name().is_none() {
+            return self
+                .own
+                .leader()
+                .map_or("no leader".into(), |it| format!("leader {}", it.name()));
+        }
+        let led = self.overviews().filter(|it| it.leader().is_some()).count();
+        format!("{led} of {} shards with a leader", self.others.len() + 1)
+    }
+
     pub(crate) fn migrations(&self) -> Vec<Migration<'_>> {
         let mut by_id: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for Overview { view, .. } in self.overviews() {

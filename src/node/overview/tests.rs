@@ -56,8 +56,37 @@ fn an_unavailable_voter_makes_a_restart_unsafe() {
     }
 }
 
+/// A full cache of 100 bytes.
+fn volatile(unevictable: u64, database_limit: u64) -> String {
+    format!(
+        "maxmemory_policy:volatile-lru\nmem_logical:100\nmem_bound:100\n\
+         database0:bytes=100,maxmemory={database_limit},unevictable={unevictable}"
+    )
+}
+
+fn shrunk(cause: &str) -> String {
+    format!(
+        "mem_bound:1000000\n\
+         health_cache_shrunk:id=3,cause={cause},usual_bound=2000000,limit=3000000,needed=4000000"
+    )
+}
+
+/// Checks that the prose has no command, and that each command goes to a node at this address.
+fn check_commands(warning: &Warning, address: &str) {
+    let prose = warning.steps.iter().map(|it| &it.0).chain([&warning.advice]);
+    for (text, bare) in
+        prose.flat_map(|it| ["mayfly ", "RAFT.", "REPLICAOF"].map(|bare| (it, bare)))
+    {
+        assert!(!text.contains(bare), "{text}");
+    }
+    for command in warning.steps.iter().map(|it| &it.1).chain(&warning.command) {
+        assert!(command.starts_with("mayfly ") && command.contains(address), "{command}");
+    }
+}
+
 #[test]
 fn each_fault_has_its_warning() {
+    let store = "mem_logical:250000000\nmem_ceiling:268435456\nmaxmemory_policy:noeviction";
     let cases = [
         ("raft_wrong_members:3", Health::Critical, "different data"),
         ("raft_writes_paused:yes", Health::Critical, "Writes are paused"),
@@ -70,6 +99,16 @@ fn each_fault_has_its_warning() {
         ("health_snapshot_skipped:yes", Health::Warning, "periodic snapshot"),
         ("health_backup_interval_seconds:60\nhealth_backup_age_seconds:130", Health::Warning, "2m"),
         ("mem_logical:9\nmaxmemory:10\nmaxmemory_policy:noeviction", Health::Warning, "90%"),
+        (&volatile(95, 0), Health::Warning, "Keys without a TTL fill 95% of the cache"),
+        (&volatile(46, 50), Health::Warning, "Database 0 uses 92% of its limit"),
+        (store, Health::Warning, "can hold"),
+        (&shrunk("limit"), Health::Warning, "to 1M instead of 2M: [::1]:3 has only 3M of memory"),
+        (&shrunk("pressure"), Health::Warning, "[::1]:3 is low on memory"),
+        (&shrunk("buffers"), Health::Warning, "[::1]:3 is buffering"),
+        ("health_clients_paused:writes", Health::Warning, "holding back writes on [::1]:1"),
+        ("import_fence0:address=a:1", Health::Warning, "its source a:1 refuse writes"),
+        ("import_partial:1\nmaster_host:a", Health::Warning, "only a part"),
+        ("health_setting_conflict1:name=a,configured=1,cluster=2", Health::Warning, "has a '2'"),
         ("raft_clock_offset_ms:-2500", Health::Warning, "by 2.5 s"),
         ("raft_last_applied_index:1", Health::Warning, "19999 entries behind"),
         ("raft_node9:id=3,state=connecting,via=2", Health::Warning, "through member 2"),
@@ -86,8 +125,11 @@ fn each_fault_has_its_warning() {
         };
         assert!(warning.text.contains(phrase), "{}", warning.text);
         assert_eq!(warning.severity, severity, "{changes}");
+        check_commands(warning, " -h ::1 -p ");
     }
     for harmless in [
+        volatile(89, 0).as_str(),
+        &volatile(44, 50),
         "health_backup_interval_seconds:60\nhealth_backup_age_seconds:120",
         "health_backup_interval_seconds:0\nhealth_backup_age_seconds:9999",
         "mem_logical:10\nmaxmemory:10\nmaxmemory_policy:allkeys-lru",
@@ -309,6 +351,7 @@ fn each_fault_of_another_shard_has_its_warning() {
         let [warning] = &all.warnings()[..] else { panic!("not one warning: {changes}") };
         assert_eq!((warning.condition.name, all.health()), (condition, warning.severity));
         assert!(warning.text.contains(phrase), "{}", warning.text);
+        check_commands(warning, " -h a -p 2 ");
         assert!(all.overviews().all(|it| it.restart_blocker().is_none()), "{changes}");
     }
     for harmless in [
@@ -465,4 +508,80 @@ fn prefixes_come_from_the_first_member_that_can_report_them() {
         (is_searching, rows[0].pattern.as_str(), rows[0].totals.keys),
         (false, "keys=:*", 2)
     );
+}
+
+#[test]
+fn removal_is_advised_only_for_a_member_that_nothing_replaces() {
+    let unlinked = "raft_node9:id=3,state=connecting";
+    let fresh = Info::parse("# Raft\nraft_state:joining\nraft_join_refusal:its level is too low");
+    let remove = Some("mayfly call -h ::1 -p 2 RAFT.NODE REMOVE 3");
+    for (third, command, phrase) in [
+        (Err("refused".to_owned()), remove, "refused"),
+        (Ok(info(3, "raft_dbid:c2")), remove, "another cluster"),
+        (Ok(info(7, "")), None, "a new process"),
+        (Ok(fresh), None, "this address: its level is too low"),
+        (Ok(info(3, "raft_state:stopping")), None, "shutting down"),
+    ] {
+        let warning = &overview(unlinked, third).warnings()[0];
+        assert_eq!(warning.command.as_deref(), command, "{phrase}");
+        assert!(warning.text.contains(phrase), "{}", warning.text);
+    }
+    let mut elsewhere = overview(unlinked, Err("refused".to_owned()));
+    elsewhere.members[2].has_namesake = true;
+    assert_eq!(elsewhere.warnings()[0].command, None);
+}
+
+#[test]
+fn the_refusal_of_a_joining_member_replaces_its_progress() {
+    let leader = "health_transfer1:id=3,phase=snapshot,percent=5,seconds_left=7";
+    let third = info(3, "raft_state:joining\nraft_join_refusal:the data needs 9 MB");
+    let warning = &overview(leader, Ok(third)).warnings()[0];
+    assert!(warning.text.ends_with("cannot join: the data needs 9 MB."), "{}", warning.text);
+}
+
+#[test]
+fn a_flush_of_another_shard_is_an_alarm_and_no_skew() {
+    for (rest, alarm, is_skewed) in [
+        ("age_seconds=9,refilled=no", Some("data was flushed 9s ago"), false),
+        ("age_seconds=90000,refilled=no", None, false),
+        ("age_seconds=9,refilled=yes", None, true),
+    ] {
+        let flush = format!("health_flush1:db=0,index=8,time=1,keys=9,{rest}");
+        let second = shard(2, &format!("mem_logical:0\nmem_bound:100\n{flush}"));
+        let all = two_shards("mem_logical:99\nmem_bound:100", Ok(second));
+        assert_eq!(all.flush_alarm().as_deref(), alarm);
+        assert_eq!(all.warnings().len(), usize::from(is_skewed), "{rest}");
+    }
+}
+
+#[test]
+fn the_zone_that_holds_the_majority_is_named() {
+    for (zones, expected) in [
+        (["a", "b", "a"], Some("of 3 voters, 2 in a, 1 in b; losing a would lose the majority")),
+        (["a", "b", "c"], Some("1 in c; the majority survives the loss of any zone")),
+        (["a", "b", ""], Some("1 in b; 1 in an unknown zone")),
+        (["", "", ""], None),
+    ] {
+        let info = |id: u64| info(id, &format!("availability_zone:{}", zones[id as usize - 1]));
+        let answers = [1, 3].map(|id| (format!("[::1]:{id}"), Ok(info(id))));
+        let all = Shards::of(Overview::of("[::1]:2", info(2), &answers.into()), &BTreeMap::new());
+        let text = all.facts().into_iter().find(|it| it.name == "Zones").map(|it| it.text);
+        assert_eq!(text.is_some(), expected.is_some());
+        assert!(text.zip(expected).is_none_or(|(text, end)| text.ends_with(end)), "{zones:?}");
+    }
+}
+
+#[test]
+fn an_event_appears_once_whichever_members_report_it() {
+    let timeline = |now_ms: u64, events: &[&str]| {
+        let lines = events.iter().zip(1..).map(|(it, at)| format!("timeline_event{at}:{it}\n"));
+        Info::parse(&format!("# Timeline\ntimeline_now_ms:{now_ms}\n{}", String::from_iter(lines)))
+    };
+    let infos = [
+        timeline(90_000, &["0 cluster election won", "80000 node note x", "81000 node note x"]),
+        timeline(5000, &["-5500 cluster note x", "1000 cluster election won", "2000 node note y"]),
+    ];
+    let events = merge_events(infos.iter());
+    let events = Vec::from_iter(events.iter().map(|it| (it.age_ms, it.text)));
+    assert_eq!(events, [(3000, "y"), (9000, "x"), (10_500, "x"), (90_000, "won")]);
 }

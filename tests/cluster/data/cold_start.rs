@@ -225,7 +225,7 @@ fn a_schedule_that_is_useless_failing_or_dead_is_a_warning() {
     });
     let status = await_status(port, &["backups are failing", "none has been saved for"]);
     assert_eq!(nodes[0].info("rdb_last_bgsave_status").unwrap(), "err");
-    mayfly(status.lines().find_map(|it| it.split_once("run: mayfly ")).unwrap().1);
+    mayfly(status.split_once("for good, run:\n    mayfly ").unwrap().1.lines().next().unwrap());
     nodes[0].signal(Signal::TERM);
     assert_eq!(nodes[0].wait("its exit").code(), Some(1));
     assert!(nodes[0].log().contains("exiting without a final backup"));

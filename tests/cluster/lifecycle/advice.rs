@@ -88,7 +88,8 @@ fn options_that_disagree_with_the_cluster_are_reported_until_they_are_corrected(
     let text = await_status(port, "has maxmemory-samples '9', but");
     assert!(text.contains("say '7'") && !text.contains("lfu-log-factor"), "{text}");
     call("CONFIG REWRITE");
-    let text = await_status(port, "CONFIG SET maxmemory-policy 'allkeys-adaptive'");
+    let text =
+        await_status(port, &format!("-p {port} CONFIG SET maxmemory-policy allkeys-adaptive"));
     assert!(!text.contains("maxmemory-samples"), "{text}");
     call("CONFIG SET maxmemory-policy allkeys-adaptive");
     await_status(port, "OK: ");

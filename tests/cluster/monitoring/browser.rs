@@ -75,6 +75,12 @@ impl Browser {
         }
     }
 
+    pub fn open_on_phone(&mut self, url: &str) {
+        let phone = json!({"width": 360, "height": 740, "deviceScaleFactor": 1, "mobile": false});
+        self.call("Emulation.setDeviceMetricsOverride", phone);
+        self.call("Page.navigate", json!({"url": url}));
+    }
+
     pub fn evaluate(&mut self, expression: &str) -> Value {
         self.call("Runtime.evaluate", json!({"expression": expression}))["result"]["value"].take()
     }

@@ -6,9 +6,11 @@
 #![allow(clippy::unwrap_used)]
 
 mod browser;
+mod capacity;
 mod conditions;
 mod fixtures;
 mod http;
+mod interaction;
 mod metrics;
 mod page;
 mod port;

@@ -2,7 +2,6 @@
 
 use std::process::Command;
 
-use serde_json::json;
 use support::process::{binary, free_ports};
 use support::scratch::Scratch;
 
@@ -25,13 +24,11 @@ pub fn await_text(browser: &mut Browser, selector: &str, phrase: &str) {
 fn the_page_shows_a_failover_as_it_happens() {
     let (mut cluster, ports) = start(3, "--http-password word");
     let browser = &mut Browser::start();
-    let phone = json!({"width": 360, "height": 740, "deviceScaleFactor": 1, "mobile": false});
-    browser.call("Emulation.setDeviceMetricsOverride", phone);
     let names: Vec<_> = cluster.nodes.iter().map(|it| format!("127.0.0.1:{}", it.port)).collect();
     let leader = cluster.leader();
     let (shown, other) = ((leader + 1) % 3, (leader + 2) % 3);
     let origin = format!("127.0.0.1:{}/", ports[shown]);
-    browser.call("Page.navigate", json!({"url": format!("http://any:word@{origin}")}));
+    browser.open_on_phone(&format!("http://any:word@{origin}"));
     await_text(browser, "h1", "healthy");
     await_text(browser, "#totals", "3 of 3");
     for name in &names {
@@ -76,10 +73,8 @@ fn the_page_shows_the_cache_and_hides_key_names_from_other_users() {
     client.pipeline(&vec![format!("GET {hot}"); 300]).unwrap();
     cluster.client(2).pipeline(&vec!["GET missing".to_owned(); 100]).unwrap();
     let browser = &mut Browser::start();
-    let phone = json!({"width": 360, "height": 740, "deviceScaleFactor": 1, "mobile": false});
-    browser.call("Emulation.setDeviceMetricsOverride", phone);
     let url = format!("http://ann:word@127.0.0.1:{}/", ports[0]);
-    browser.call("Page.navigate", json!({"url": url}));
+    browser.open_on_phone(&url);
     await_text(browser, "#cache", "75%");
     await_text(browser, "#databases", "75%");
     await_text(browser, "#biggest", "key names are hidden");
@@ -109,10 +104,8 @@ fn the_page_explains_an_incident_on_other_nodes() {
     let (mut cluster, ports) = start(3, "--http-password word");
     let [mut shop, mut admin] = [1, 2].map(|at| cluster.client(at));
     let browser = &mut Browser::start();
-    let phone = json!({"width": 360, "height": 740, "deviceScaleFactor": 1, "mobile": false});
-    browser.call("Emulation.setDeviceMetricsOverride", phone);
     let url = format!("http://ann:word@127.0.0.1:{}/", ports[0]);
-    browser.call("Page.navigate", json!({"url": url}));
+    browser.open_on_phone(&url);
     await_text(browser, "#totals", "None");
     await_text(browser, "#clients", "Hidden");
     await_text(browser, "#slow", "Hidden");

@@ -90,7 +90,7 @@ fn check_guarded(port: u16, headers: &[&str], status: u16) {
 #[test]
 fn a_password_guards_all_but_the_probes() {
     let folder = Scratch::folder("password");
-    let file = folder.write("password", "secret\n");
+    let file = folder.write("password", "secret  \n \n");
     let (_cluster, ports) = start(1, &format!("--http-password-file {file}"));
     let right = "Authorization: Bearer secret";
     for (headers, status) in [
@@ -123,7 +123,7 @@ fn without_a_password_the_port_shows_no_more_than_the_client_port() {
     assert_eq!(client.call("ACL SETUSER default -scan"), Value::ok());
     await_status(ports[0], "/keys", 403);
     assert_eq!(client.call("ACL SETUSER default -info"), Value::ok());
-    await_status(ports[0], "/metrics", 403);
+    await_status(ports[0], "/metrics", 401);
     assert_eq!(client.call("ACL SETUSER default +info >word"), Value::ok());
     await_status(ports[0], "/info", 401);
     check_guarded(ports[0], &["Authorization: Bearer other"], 401);

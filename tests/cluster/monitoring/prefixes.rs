@@ -45,6 +45,26 @@ fn status_shows_what_fills_a_cache_to_users_who_may_list_its_keys() {
 }
 
 #[test]
+fn the_largest_family_comes_first_and_new_keys_are_not_idle() {
+    let options = "--maxmemory 20mb --maxmemory-policy allkeys-adaptive";
+    let cluster = Cluster::start_many(1, Layout::Folded, options);
+    let sections = Vec::from_iter(('a'..='p').map(|it| format!("{it}ection")));
+    let commands = (0..1600).flat_map(|it| {
+        let page = format!("SETRANGE page:/{}/{it} 1999 x", sections[it % 16]);
+        [page, format!("SETRANGE session:{it} 299 x"), format!("SET café:{it} v")]
+    });
+    cluster.client(0).pipeline(&Vec::from_iter(commands)).unwrap();
+    let phrases = ["Compression:        off", "Skipped as short", "* stands for any text"];
+    let text = await_status(&format!("127.0.0.1:{} --keys", cluster[0].port), 0, &phrases);
+    let rows = text.split_once("PREFIX\n").unwrap().1.lines().take_while(|it| !it.is_empty());
+    let rows = Vec::from_iter(rows.map(|it| Vec::from_iter(it.split_whitespace())));
+    assert_eq!([rows[0][1], rows[0][9]], ["1600", "page:/*"], "{text}");
+    assert!(rows[1][9].ends_with("ection/*"), "{text}");
+    assert!(rows.iter().any(|it| it[8..] == ["short", "café:*"]), "{text}");
+    assert!(rows.iter().all(|it| it[5] == "0%"), "{text}");
+}
+
+#[test]
 fn both_views_add_up_the_shards_and_name_one_that_is_missing() {
     let _permit = permit::heavy();
     let options = "--maxmemory 8mb --maxmemory-policy allkeys-adaptive";
@@ -73,7 +93,8 @@ fn both_views_add_up_the_shards_and_name_one_that_is_missing() {
 
     let browser = &mut Browser::start();
     browser.call("Page.navigate", json!({"url": format!("http://127.0.0.1:{port}/")}));
-    await_text(browser, "#prefixes tr:nth-child(2)", "<i>a</i>:*\t0\t100\t");
+    await_text(browser, "#prefixes tr:nth-child(2)", "<i>a</i>:*\t100%\t");
+    await_text(browser, "#prefixes tr:nth-child(2)", "\t100\t0\t");
     await_text(browser, "#totals", "Fullest shard\n0");
     await_text(browser, "#cache", " of 8 MiB");
     shards.kill_shard(0);
@@ -107,4 +128,6 @@ fn compression_saves_about_what_was_estimated() {
     for gain in [saved.unwrap(), before - after.unwrap()] {
         assert!(gain.abs_diff(promised) < promised / 5, "{gain} instead of {promised}");
     }
+    let address = format!("127.0.0.1:{}", cluster[0].port);
+    await_status(&address, 0, &["on; 450 values are compressed, which saves"]);
 }

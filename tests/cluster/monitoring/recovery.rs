@@ -19,6 +19,18 @@ pub fn shell(folder: &Scratch, password: Option<&str>, line: &str) -> String {
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
 
+/// Runs a suggested command, which must succeed.
+pub fn paste(line: &str) {
+    let output = shell(&Scratch::folder("paste"), None, &format!("{line} && echo succeeded"));
+    assert!(output.contains("succeeded"), "{line}: {output}");
+}
+
+/// Runs the first command after `phrase` in the output of the status command.
+pub fn follow_advice(status: &str, phrase: &str) {
+    let mut lines = status.split_once(phrase).expect(status).1.lines().map(str::trim);
+    paste(lines.find(|it| it.starts_with("mayfly ")).expect(status));
+}
+
 /// `access` holds the options that the status command and redis-cli share.
 fn back_up_and_recover(
     folder: &Scratch,

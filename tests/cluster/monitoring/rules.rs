@@ -13,7 +13,7 @@ pub const RULES: &str = include_str!("../../../tuning/monitoring/rules.yml");
 
 /// The alert, the series that triggers it, and that series' healthy and faulty values. `a+b` starts
 /// at a and grows by b each minute, and `_` is no sample.
-const FAULTS: [(&str, &str, &str, &str); 22] = [
+const FAULTS: [(&str, &str, &str, &str); 20] = [
     ("BackupStale", "mayfly_backup_age_seconds", "1000", "2000"),
     ("ClusterRecreated", "mayfly_cluster_created_timestamp_seconds", "5", "9"),
     ("NodeDown", "up", "1", "0"),
@@ -30,9 +30,7 @@ const FAULTS: [(&str, &str, &str, &str); 22] = [
     ("PathBroken", "mayfly_link_relayed", "0", "1"),
     ("MemoryHigh", "redis_memory_used_rss_bytes", "70", "85"),
     ("OutOfMemory", "mayfly_memory_refusing_writes", "0", "1"),
-    ("MaxmemoryNear", "redis_memory_used_dataset_bytes", "80", "95"),
-    ("DatabaseLimitNear", "mayfly_db_used_bytes,db='db0'", "40", "48"),
-    ("DatabaseLimitNear", "mayfly_db_used_bytes,db='db1'", "80", "95"),
+    ("DatabaseLimitNear", "mayfly_db_unevictable_bytes,db='db0'", "40", "48"),
     ("DataDiffers", "mayfly_data_differs", "0", "1"),
     ("ClockOff", "mayfly_clock_offset_seconds", "0.1", "-2"),
     ("UpgradeUnfinished", "mayfly_level", "2", "1"),
@@ -68,6 +66,8 @@ const CONDITIONS: &[(&str, &str)] = &[
     ("request_quarantined", "RequestQuarantined"),
     ("memory_high", "MemoryHigh"),
     ("maxmemory_near", "MaxmemoryNear"),
+    ("cache_shrunk", "CacheShrunk"),
+    ("clients_paused", "ClientsPaused"),
     ("clock_off", "ClockOff"),
     ("clients_refused", "ClientsRefused"),
     ("setting_conflict", "SettingConflict"),
@@ -86,7 +86,7 @@ const CONDITIONS: &[(&str, &str)] = &[
 ];
 
 /// The other series that the rules need.
-const STEADY: [(&str, &str); 16] = [
+const STEADY: [(&str, &str); 11] = [
     ("mayfly_backup_interval_seconds", "900"),
     ("mayfly_cluster_age_seconds", "60"),
     ("mayfly_term", "1"),
@@ -95,12 +95,7 @@ const STEADY: [(&str, &str); 16] = [
     ("mayfly_link_up", "1"),
     ("mayfly_level_max", "2"),
     ("mayfly_memory_limit_bytes", "100"),
-    ("redis_memory_max_bytes", "100"),
-    ("mayfly_memory_bound_bytes", "100"),
     ("mayfly_db_limit_bytes,db='db0'", "50"),
-    ("mayfly_db_protected,db='db0'", "0"),
-    ("mayfly_db_protected,db='db1'", "1"),
-    ("redis_instance_info,maxmemory_policy='noeviction'", "1"),
     ("mayfly_commit_duration_seconds_bucket,le='1'", "0+100"),
     ("mayfly_commit_duration_seconds_bucket,le='+Inf'", "0+100"),
 ];

@@ -1,6 +1,6 @@
 //! A sharded cluster in the status command, the metrics and the live page.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use support::permit;
 use support::process::free_ports;
 use support::shards::Shards;
@@ -10,6 +10,7 @@ use crate::http::{await_status as await_http, poll_until};
 use crate::metrics::{check_with_promtool, scrape};
 use crate::page::{await_text, await_true};
 use crate::prometheus::DASHBOARD;
+use crate::recovery::{follow_advice, paste};
 use crate::status::await_status;
 
 fn address(shards: &Shards, shard: usize) -> String {
@@ -50,9 +51,7 @@ fn any_node_reports_all_shards_and_a_lost_shard_fails_no_probe_of_another() {
     }
 
     let browser = &mut Browser::start();
-    let phone = json!({"width": 360, "height": 740, "deviceScaleFactor": 1, "mobile": false});
-    browser.call("Emulation.setDeviceMetricsOverride", phone);
-    browser.call("Page.navigate", json!({"url": format!("http://127.0.0.1:{}/", port)}));
+    browser.open_on_phone(&format!("http://127.0.0.1:{}/", port));
     await_text(browser, "#totals", "6 of 6");
     await_text(browser, "#shards", &second);
 
@@ -60,17 +59,53 @@ fn any_node_reports_all_shards_and_a_lost_shard_fails_no_probe_of_another() {
     await_status(&first, 1, &["The users differ between shards: 1 versus 2."]);
     shards.shards[1].nodes[2].kill();
     await_status(&first, 1, &["Shard 2: Voter ", "not in shard 2 (", "yes in the other shards"]);
+    await_text(browser, "#answers", "not in shard 2 (");
     shards.kill_shard(1);
     let lost = "Shard 2 is unreachable, so requests for its 8192 slots fail";
     await_status(&first, 2, &["CRITICAL: 1 of 2 shards", lost, &second]);
     await_sample(port, r#"mayfly_shard_reachable{other="2",shard="1"} 0"#);
     await_text(browser, ".shard.gone", "Shard 2");
     await_text(browser, "#warnings", lost);
+    await_text(browser, "#answers", "not in shard 2 (no answer)");
     await_true(browser, "document.documentElement.scrollWidth <= 360");
     assert!(browser.exceptions.is_empty(), "{:?}", browser.exceptions);
     for path in ["/livez", "/readyz", "/rollz"] {
         await_http(port, path, 200);
     }
+}
+
+#[test]
+fn the_advice_for_another_shard_acts_on_that_shard() {
+    let _permit = permit::heavy();
+    let cache = "--maxmemory 4mb --maxmemory-policy allkeys-lru";
+    let (mut shards, port) = (Shards::start_with(2, 3, cache), free_ports(1));
+    shards.options = format!("{cache} --http-port {port}");
+    // Both shards keep their member 1, so a command for the wrong shard would find one.
+    let other = shards.shards[0].iter().position(|it| it.id() != 1).unwrap();
+    shards.restart(0, other);
+    shards.wait_until_ready();
+    let (first, keys) = (address(&shards, 0), [0, 1].map(|it| shards.key_in(it)));
+    keys.iter().for_each(|key| drop(shards.client().call(&format!("SETRANGE {key} 2999999 x"))));
+    let browser = &mut Browser::start();
+    browser.open_on_phone(&format!("http://127.0.0.1:{port}/"));
+    await_text(browser, "#totals", "Keys\n2");
+    await_true(browser, "/Data\\n(2\\.\\d+|3(\\.\\d+)?) MiB of 4 MiB/.test(cache.innerText)");
+
+    assert_eq!(shards.shards[1].client(0).call("FLUSHALL").text(), "OK");
+    let text = await_status(&first, 0, &["; data was flushed", "shard 2: ", "to undo it"]);
+    assert!(!text.contains("rebalance"), "{text}");
+    await_text(browser, "#flushes", "Shard 2: Flushed database 0");
+    let undo = browser.evaluate("document.querySelector('#flushes .command').innerText");
+    paste(&format!("{} --yes", undo.as_str().unwrap()));
+    await_status(&first, 0, &["keys 2\n"]);
+
+    let victim = shards.shards[1].iter().position(|it| it.id() == 1).unwrap();
+    shards.shards[1].nodes[victim].kill();
+    follow_advice(&await_status(&first, 1, &["RAFT.NODE REMOVE"]), "gone for good");
+    let survivor = &shards.shards[1].nodes[(victim + 1) % 3];
+    poll_until("two voters", || (survivor.voters() == 2).then_some(()));
+    assert_eq!(shards.shards[0].nodes[0].voters(), 3);
+    assert!(browser.exceptions.is_empty(), "{:?}", browser.exceptions);
 }
 
 #[test]

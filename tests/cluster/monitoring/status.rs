@@ -58,6 +58,30 @@ fn the_exit_code_and_the_advice_follow_the_cluster() {
 }
 
 #[test]
+fn a_restart_after_a_change_of_the_users_logs_no_warning_about_them() {
+    let folder = Scratch::folder("users");
+    let file = folder.write("users.acl", "user default on nopass ~* &* +@all\nuser app on\n");
+    let options = format!("--aclfile {file}");
+    let mut cluster = Cluster::start_with(Layout::Folded, &options);
+    assert_eq!(cluster.client(0).call("ACL SETUSER app +get").text(), "OK");
+    assert_eq!(cluster.client(cluster.leader()).call("RAFT.DEBUG COMPACT").text(), "OK");
+    cluster.nodes[1].kill();
+    cluster.restart(1, &options);
+    cluster.wait_until_ready();
+    let log = cluster[1].log();
+    let line = log.lines().find(|it| it.contains("ACL users")).expect(&log);
+    assert!(line.contains(" notice "), "{line}");
+}
+
+#[test]
+fn the_zone_whose_loss_takes_the_majority_is_named() {
+    let zone = |at| format!("--availability-zone west-{}", at / 2 + 1);
+    let cluster = Cluster::start_each(3, zone);
+    let phrases = ["  ZONE\n", "  west-2\n", "losing west-1 would lose the majority"];
+    await_status(&format!("127.0.0.1:{}", cluster[0].port), 0, &phrases);
+}
+
+#[test]
 fn the_memory_estimate_exceeds_the_limit_only_above_the_recommended_size() {
     let cluster = Cluster::start_many(1, Layout::Folded, "--memory-limit 256mb");
     let mut client = cluster.client(0);

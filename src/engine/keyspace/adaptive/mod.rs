@@ -142,9 +142,16 @@ pub(super) struct Adaptive {
     ranks: OnceCell<Ranks>,
     ghosts: Ghosts,
     evicted_bytes: u64,
-    /// [`Adaptive::admitted_bytes`] at the start of each tick within the horizon, newest first.
-    /// Ticks cannot measure the protection, since they also pass in a cache that replaces nothing.
-    marks: VecDeque<u64>,
+    /// The start of each tick within the horizon, newest first. Ticks cannot measure protection or
+    /// idleness, since they also pass in a cache that replaces nothing.
+    marks: VecDeque<Mark>,
+}
+
+#[derive(Clone, Copy)]
+struct Mark {
+    admitted_bytes: u64,
+    evicted_bytes: u64,
+    seconds: u64,
 }
 
 impl Adaptive {
@@ -197,7 +204,7 @@ impl Adaptive {
     }
 
     #[cold]
-    pub(crate) fn tick(&mut self, population: Population) {
+    pub(crate) fn tick(&mut self, population: Population, seconds: u64) {
         let countdown =
             |keys: usize| ((keys / TICKS_PER_TURNOVER) as u64).clamp(TICK_KEYS_MIN, TICK_KEYS_MAX);
         self.insertions_left = countdown(population.capacity());
@@ -207,7 +214,8 @@ impl Adaptive {
         self.ranks.take();
         self.ghosts.fit(population);
         self.marks.truncate(HORIZON_TICKS as usize - 1);
-        self.marks.push_front(self.admitted_bytes(population.bytes));
+        let admitted_bytes = self.admitted_bytes(population.bytes);
+        self.marks.push_front(Mark { admitted_bytes, evicted_bytes: self.evicted_bytes, seconds });
     }
 
     /// What has been added to the cache, less what has left it other than by eviction.
@@ -218,7 +226,8 @@ impl Adaptive {
     /// The age from which keys may be evicted. The policy covers `evictable_bytes` of the data.
     pub(crate) fn protected_ticks(&self, held_bytes: usize, evictable_bytes: usize) -> u32 {
         let (now, share) = (self.admitted_bytes(held_bytes), evictable_bytes / PROTECTED_SHARE);
-        let ended = self.marks.iter().position(|mark| now.saturating_sub(*mark) >= share as u64);
+        let has_ended = |mark: &Mark| now.saturating_sub(mark.admitted_bytes) >= share as u64;
+        let ended = self.marks.iter().position(has_ended);
         // The ticks before this node's snapshot are taken to be of the usual length.
         let ended = ended.unwrap_or(self.marks.len() + TICKS_PER_TURNOVER / PROTECTED_SHARE);
         // A key has at least one full tick to be read.
@@ -279,9 +288,19 @@ impl Adaptive {
         new.0.into()
     }
 
-    /// Ticks since the last access.
-    pub(crate) fn age(&self, bits: u64) -> u32 {
-        Bits(bits as u32).age(self.now)
+    /// Whether the tick of a key's last access ended by the time `seconds`, or `bytes` have been
+    /// evicted since. `None` if the tick predates this node's records, and they do not tell.
+    pub(crate) fn is_unused_since(&self, bits: u64, seconds: u64, bytes: u64) -> Option<bool> {
+        let Some(ended) = (Bits(bits as u32).age(self.now) as usize).checked_sub(1) else {
+            return Some(false);
+        };
+        let is_old = |it: &Mark| {
+            it.seconds <= seconds || self.evicted_bytes - it.evicted_bytes >= bytes.max(1)
+        };
+        match self.marks.get(ended) {
+            Some(mark) => Some(is_old(mark)),
+            None => self.marks.back().is_some_and(is_old).then_some(true),
+        }
     }
 
     /// The counter that OBJECT FREQ reports.

@@ -363,7 +363,7 @@ fn any_bits_and_clock_are_accepted() {
     let population = Population { keys: 1000, evictable: 1000, bytes: 1 << 20, bytes_max: 1 << 20 };
     for _ in 0..2 * HORIZON_TICKS {
         let _ = adaptive.count_eviction(1, 100);
-        adaptive.tick(population);
+        adaptive.tick(population, 0);
         let [id, own, theirs] = [(); 3].map(|()| random.next());
         let (own, theirs) = (own >> 44, theirs >> 44);
         adaptive.removed(id, own);
@@ -378,11 +378,26 @@ fn any_bits_and_clock_are_accepted() {
 fn the_ghost_table_is_small_and_exists_only_after_an_eviction() {
     let mut adaptive = Adaptive::from_clock(0);
     let population = |keys, bytes| Population { keys, evictable: keys, bytes, bytes_max: bytes };
-    adaptive.tick(population(8000, 8 << 20));
+    adaptive.tick(population(8000, 8 << 20), 0);
     assert_eq!(adaptive.ghosts.bytes(), 0);
     let _ = adaptive.count_eviction(1, 100);
     for (keys, bytes, expected) in [(8000, 8 << 20, 48_000), (8000, 512_000, 16_000), (0, 0, 0)] {
-        adaptive.tick(population(keys, bytes));
+        adaptive.tick(population(keys, bytes), 0);
         assert_eq!(adaptive.ghosts.bytes(), expected);
     }
+}
+
+#[test]
+fn keys_become_idle_by_evictions_and_time_but_not_by_ticks() {
+    let population = Population { keys: 1000, evictable: 1000, bytes: 1 << 20, bytes_max: 1 << 30 };
+    let mut adaptive = Adaptive::from_clock(500);
+    let (inherited, early) = (Bits::new(400, 0).0.into(), adaptive.with_counter(0));
+    (0..100).for_each(|_| adaptive.tick(population, 60));
+    let idle = |it: &Adaptive, seconds| {
+        [inherited, early, it.with_counter(0)].map(|bits| it.is_unused_since(bits, seconds, 1000))
+    };
+    assert_eq!(idle(&adaptive, 59), [None, Some(false), Some(false)]);
+    assert_eq!(idle(&adaptive, 60), [Some(true), Some(true), Some(false)]);
+    let _ = adaptive.count_eviction(1, 1000);
+    assert_eq!(idle(&adaptive, 59), [Some(true), Some(true), Some(false)]);
 }

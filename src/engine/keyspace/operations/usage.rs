@@ -2,12 +2,9 @@
 
 use crate::engine::keyspace::adaptive::{Adaptive, Population};
 use crate::engine::keyspace::sharing::{self, Turnover, UsageReport};
+use crate::engine::keyspace::usage::IDLE_TICK_MS;
 use crate::engine::keyspace::{EntryRef, Keyspace};
 use crate::numbers::Millis;
-
-/// The adaptive clock also ticks with the log clock, so that a cache without insertions still
-/// learns which keys are recent.
-const IDLE_TICK_MS: Millis = 10 * 60 * 1000;
 
 impl Keyspace {
     /// The usage bits for a key that is about to be inserted.
@@ -56,7 +53,8 @@ impl Keyspace {
             let evictable = self.candidate_count();
             let bytes_max = self.bound().unwrap_or(usize::MAX);
             let population = Population { keys, evictable, bytes: self.memory(), bytes_max };
-            self.usage.adaptive.iter_mut().for_each(|adaptive| adaptive.tick(population));
+            let seconds = self.usage.now_ms() / 1000;
+            self.usage.adaptive.iter_mut().for_each(|it| it.tick(population, seconds));
         }
     }
 

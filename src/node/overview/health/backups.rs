@@ -51,14 +51,12 @@ fn stale(overview: &Overview) -> Option<Warning> {
         Some(seconds) => format!("none has been saved for {}", age(seconds)),
         None => format!("no node has heard from the schedule for {}", age(silence?)),
     };
-    let end = overview.tool("call", &overview.asked_at, &["REPLCONF", "backup-every", "0"]);
-    Some(Condition::BACKUP_STALE.warning(
+    let warning = Condition::BACKUP_STALE.warning(
         format!("Backups are scheduled every {}, but {fact}.", age(interval)),
-        format!(
-            "Check that 'mayfly backup --every' is running, can log in and is as new as the \
-             nodes, and read its log. If you have ended the schedule for good, run: {end}"
-        ),
-    ))
+        "Check that the schedule is running, can log in and is as new as the nodes, and read its \
+         log. If you have ended it for good, run:",
+    );
+    Some(warning.run(overview.call(&["REPLCONF", "backup-every", "0"])))
 }
 
 /// A schedule that has never reached the cluster cannot report that, so `--load` shows the intent.
@@ -90,7 +88,7 @@ fn missing(overview: &Overview) -> Option<Warning> {
         );
         let arguments = [&inventory.path, "--every", "15m"];
         let command = overview.tool("backup", overview.address_of(member), &arguments);
-        Warning { command: Some(command), ..warning }
+        warning.run(command)
     })
 }
 
@@ -106,7 +104,7 @@ fn on_one_machine(overview: &Overview) -> Option<Warning> {
         FINAL_AT_RISK.warning(
             format!("The final backup depends on one machine: only {host} runs a schedule."),
             "If the machines shut down in turn, writes after that one has stopped are lost. Run \
-             'mayfly backup --every' on the machine of each voter.",
+             a backup schedule on the machine of each voter.",
         )
     })
 }
@@ -134,9 +132,9 @@ fn doubtful_restore(member: &Member, overview: &Overview) -> Option<Warning> {
     let why = member.text("raft_dbid").and(member.text("health_restore_warning"))?;
     let warning = Condition::RESTORE_DOUBTFUL.warning(
         format!("The data that this cluster started from may be incomplete: {why}."),
-        "Check the data. 'mayfly restore FILE --keep-existing' adds the keys of another backup. \
-         Then clear this warning:",
+        "Check the data, and then clear this warning:",
     );
-    let command = overview.tool("cold-start", overview.address_of(member), &["--accept"]);
-    Some(Warning { command: Some(command), ..warning })
+    let accept = overview.tool("cold-start", overview.address_of(member), &["--accept"]);
+    let restore = overview.subcommand("restore", &["FILE", "--keep-existing"]);
+    Some(warning.run(accept).step("To add the missing keys from another backup:", restore))
 }

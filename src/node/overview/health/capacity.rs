@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Condition, Health, Warning};
+use super::{Condition, Health, Warning, percent_of};
 use crate::node::overview::{Listed, Member, Shards};
 
 const SHARDS_SKEWED: Condition =
@@ -48,18 +48,25 @@ fn skewed(shards: &Shards) -> Option<Warning> {
     let owners = listed.iter().filter(|it| it.slots() > 0);
     let all: Vec<_> = owners.filter_map(|it| Some((percent_used(it)?, it.name))).collect();
     let (&(most, fullest), &(least, emptiest)) = (all.iter().max()?, all.iter().min()?);
-    (most >= SKEW_PERCENT_MIN && least < most / 2 && shards.migrations().is_empty()).then(|| {
-        SHARDS_SKEWED.warning(
+    let is_skewed = most >= SKEW_PERCENT_MIN && least < most / 2;
+    // A flushed shard needs an undo, or time to fill. Moving slots would get in the way of both.
+    let is_flushed = || {
+        let overview = listed.iter().find(|it| it.name == emptiest).and_then(|it| it.overview.ok());
+        overview.is_some_and(|it| it.flushes().iter().any(|it| !it.is_refilled))
+    };
+    (is_skewed && shards.migrations().is_empty() && !is_flushed()).then(|| {
+        let warning = SHARDS_SKEWED.warning(
             format!(
                 "The data is skewed: shard {fullest} uses {most}% of its capacity, and shard \
                  {emptiest} only {least}%."
             ),
-            "Run 'mayfly shard rebalance --by-memory'. It cannot split the keys of one hash tag.",
-        )
+            "Rebalance the shards. That cannot split the keys of one hash tag.",
+        );
+        warning.run(shards.own.subcommand("shard rebalance", &["--by-memory"]))
     })
 }
 
 fn percent_used(shard: &Listed<'_>) -> Option<u64> {
     let overview = shard.overview.ok()?;
-    overview.view.number("mem_logical")?.saturating_mul(100).checked_div(overview.data_bound()?)
+    percent_of(overview.view.number("mem_logical")?, overview.data_bound()?)
 }

@@ -134,24 +134,31 @@ pub(super) fn warnings(overview: &Overview) -> Vec<Warning> {
     let Some(voters) = voters else { return Vec::new() };
     let Some(cluster) = overview.facts(&voters) else { return Vec::new() };
     let plan = voters.plan(&Choice::Newest);
-    let risk = risk(&plan, &cluster).map(|it| at_risk(&it));
+    let risk = risk(&plan, &cluster).map(|it| at_risk(&it, overview));
     risk.into_iter().chain(revived_logins(&plan, &voters)).collect()
 }
 
-fn at_risk(risk: &Risk<'_>) -> Warning {
+fn at_risk(risk: &Risk<'_>, overview: &Overview) -> Warning {
     let (outcome, advice) = match risk {
+        Risk::Waits(obstacle @ Obstacle::Emptier { newest, .. }) => {
+            let warning = AT_RISK.warning(
+                format!("A cold start would wait, because {obstacle}."),
+                "If you need the missing keys, bring them back from the older file:",
+            );
+            let warning = warning.run(overview.subcommand("restore", &["FILE", "--keep-existing"]));
+            let Site { node, inventory } = newest.site;
+            let backup = overview.tool("backup", node, &[&inventory.path]);
+            let save = format!("Then take a backup, on the machine of {node}");
+            return match newest.unrestored().is_empty() {
+                true => warning.step(save + ", or else move the older file away:", backup),
+                false => warning
+                    .step("Accept the data:", overview.subcommand("cold-start", &["--accept"]))
+                    .step(save + ":", backup),
+            };
+        }
         Risk::Waits(obstacle) => (
             format!("wait, because {obstacle}"),
             match obstacle {
-                Obstacle::Emptier { newest, .. } if !newest.unrestored().is_empty() => {
-                    "If you need those keys, bring them back with 'mayfly restore FILE \
-                     --keep-existing'. Then run 'mayfly cold-start --accept', and take a backup."
-                        .to_owned()
-                }
-                Obstacle::Emptier { .. } => "If you need the older keys, bring them back with \
-                    'mayfly restore FILE --keep-existing', and take a backup. Otherwise move that \
-                    file out of its folder."
-                    .to_owned(),
                 Obstacle::Incomplete(_) => "Take a backup into that folder.".to_owned(),
                 _ => format!("{}.", obstacle.remedy()),
             },
@@ -237,6 +244,6 @@ pub(super) fn waiting(overview: &Overview) -> Option<Warning> {
         (format!("there is no answer from {silent}, and "), caution)
     });
     let text = format!("The nodes are waiting for a cold start: {absent}{state}.");
-    let command = Some(overview.tool("cold-start", node, &arguments));
-    Some(Warning { command, ..Condition::NO_CLUSTER.warning(text, format!("{caution}{advice}:")) })
+    let command = overview.tool("cold-start", node, &arguments);
+    Some(Condition::NO_CLUSTER.warning(text, format!("{caution}{advice}:")).run(command))
 }

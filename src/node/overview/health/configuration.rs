@@ -4,12 +4,26 @@
 use std::collections::BTreeMap;
 
 use super::{Condition, Warning};
-use crate::node::overview::{Info, Overview, part};
+use crate::node::overview::{Info, Member, Overview, part};
 
 pub(super) fn warnings(overview: &Overview) -> impl Iterator<Item = Warning> {
     let limits = grouped(overview, |it| it.text("health_clients_refused").split_terminator(','));
     let conflicts = grouped(overview, |it| it.numbered("health_setting_conflict"));
-    limits.map(clients_refused).chain(conflicts.map(setting_conflict)).chain(mixed_modes(overview))
+    let conflicts = conflicts.map(|it| setting_conflict(it, overview));
+    let pauses = grouped(overview, |it| it.get("health_clients_paused").into_iter());
+    let pauses = pauses.map(|it| clients_paused(it, overview));
+    limits.map(clients_refused).chain(conflicts).chain(pauses).chain(mixed_modes(overview))
+}
+
+fn clients_paused((paused, nodes): (&str, String), overview: &Overview) -> Warning {
+    let what = if paused == "all" { "all commands" } else { "writes" };
+    let is_paused = |it: &&Member| it.text("health_clients_paused") == Some(paused);
+    let node = overview.members.iter().find(is_paused).map_or("", |it| overview.address_of(it));
+    let warning = Condition::CLIENTS_PAUSED.warning(
+        format!("CLIENT PAUSE is holding back {what} on {nodes}."),
+        "It ends at its timeout. To end it now, run:",
+    );
+    warning.run(overview.tool("call", node, &["CLIENT", "UNPAUSE"]))
 }
 
 fn mixed_modes(overview: &Overview) -> Option<Warning> {
@@ -70,20 +84,25 @@ fn clients_refused((limit, nodes): (&str, String)) -> Warning {
     )
 }
 
-fn setting_conflict((line, nodes): (&str, String)) -> Warning {
+fn setting_conflict((line, nodes): (&str, String), overview: &Overview) -> Warning {
     let [name, own, cluster] = ["name", "configured", "cluster"].map(|it| part(line, it));
-    let (keep, change) = match name {
-        "databases" => ("", String::new()),
-        _ => (
-            ", or run CONFIG REWRITE if it is in a file",
-            format!(" To apply the option instead, run CONFIG SET {name} '{own}'"),
-        ),
-    };
-    Condition::SETTING_CONFLICT.warning(
+    let mut warning = Condition::SETTING_CONFLICT.warning(
         format!("The cluster has {name} '{cluster}', but the options of {nodes} say '{own}'."),
-        format!(
-            "The option takes effect only in a new cluster, as after a total loss. Correct it and \
-             restart the nodes one at a time{keep}.{change}"
-        ),
-    )
+        "The option takes effect only in a new cluster, as after a total loss. Correct it and \
+         restart the nodes one at a time.",
+    );
+    if name == "databases" {
+        return warning;
+    }
+    let has_file = |it: &Info| {
+        it.get("config_file").is_some()
+            && it.numbered("health_setting_conflict").any(|other| other == line)
+    };
+    let rewrites = overview.members.iter().filter(|it| it.info().is_some_and(has_file));
+    let rewrites =
+        rewrites.map(|it| overview.tool("call", overview.address_of(it), &["CONFIG", "REWRITE"]));
+    if let Some(all) = rewrites.reduce(|all, next| all + " && " + &next) {
+        warning = warning.step("If it is in the configuration file, this corrects it:", all);
+    }
+    warning.step("To apply the option instead:", overview.call(&["CONFIG", "SET", name, own]))
 }

@@ -23,41 +23,60 @@ pub(super) fn warnings(member: &Member, overview: &Overview) -> impl Iterator<It
 fn unavailable(member: &Member, overview: &Overview) -> Option<Warning> {
     let (id, name) = (member.id, member.name());
     let kind = if member.votes() { "Voter" } else { "Member" };
-    let is_successor = |it: &Member| it.id > id && it.address == member.address;
-    let replace = match overview.leader().is_some() {
-        true if overview.members.iter().any(|it| is_successor(it) && it.is_linked) => {
-            "It is removed once its replacement has joined.".into()
-        }
-        true => format!("Restart it, or remove it permanently with RAFT.NODE REMOVE {id}"),
-        false => "Check its process and its network. It can rejoin once there is a leader.".into(),
+    let warning = |fact: &str, advice: &str| {
+        Condition::MEMBER_UNAVAILABLE.warning(format!("{kind} {id} ({name}) {fact}."), advice)
     };
-    let (fact, advice) = match (&member.answer, member.state()) {
+    let replaced = "It is removed once its replacement has joined.";
+    Some(match (&member.answer, member.state()) {
         _ if member.role == Role::Outside => return None,
-        (Err(why), "gone") => (format!("is unreachable: {why}"), replace.as_str()),
+        (Err(why), "gone") => {
+            let fact = format!("is unreachable: {why}");
+            match overview.leader() {
+                None => warning(
+                    &fact,
+                    "Check its process and its network. It can rejoin once there is a leader.",
+                ),
+                Some(_) if is_being_replaced(member, overview) => warning(&fact, replaced),
+                Some(_) => warning(&fact, "Restart it. Only if it is gone for good, remove it:")
+                    .run(overview.call(&["RAFT.NODE", "REMOVE", &id.to_string()])),
+            }
+        }
         (Err(why), _) if why == NOT_ASKED => return None,
-        (Err(why), _) => (
-            format!("is connected to the cluster, but INFO failed: {why}"),
+        (Err(why), _) if member.has_restarted => warning(&format!("is gone: {why}"), replaced),
+        (Err(why), _) => warning(
+            &format!("is connected to the cluster, but INFO failed: {why}"),
             "Check that it is not busy or out of file descriptors, that its client port is open, \
              and that INFO is allowed.",
         ),
-        (Ok(info), "joining") => (
-            match overview.join_progress(member) {
-                Some(progress) => format!("is joining: {progress}"),
-                None => format!("is joining{}", wait_reason(info)),
-            },
-            "Wait for it before restarting another node.",
-        ),
-        (_, "stopping") => ("is shutting down".to_owned(), replace.as_str()),
-        (_, "removed") => {
-            ("was removed from the cluster".to_owned(), "Stop it, or restart it to rejoin.")
+        (Ok(info), "joining") => {
+            let wait = "Wait for it before restarting another node.";
+            match (info.get("raft_join_refusal"), overview.join_progress(member)) {
+                (Some(why), _) => warning(
+                    &format!("cannot join: {why}"),
+                    "Waiting does not help. Do not restart another node until it has joined.",
+                ),
+                (None, Some(progress)) => warning(&format!("is joining: {progress}"), wait),
+                (None, None) => warning(&format!("is joining{}", wait_reason(info)), wait),
+            }
         }
-        _ if !member.is_linked => (
-            "is running, but is cut off from the cluster".to_owned(),
+        (_, "stopping") => warning("is shutting down", "Start it again once it has exited."),
+        (_, "removed") => {
+            warning("was removed from the cluster", "Stop it, or restart it to rejoin.")
+        }
+        _ if !member.is_linked => warning(
+            "is running, but is cut off from the cluster",
             "Check that the other nodes can reach its cluster port.",
         ),
         _ => return None,
-    };
-    Some(Condition::MEMBER_UNAVAILABLE.warning(format!("{kind} {id} ({name}) {fact}."), advice))
+    })
+}
+
+/// A replacement has the same node name, and usually the same address.
+fn is_being_replaced(member: &Member, overview: &Overview) -> bool {
+    let is_successor = |it: &Member| it.id > member.id && it.address == member.address;
+    member.has_restarted
+        || member.has_namesake
+        || overview.members.iter().any(|it| is_successor(it) && !it.is_gone())
 }
 
 fn slow(member: &Member, overview: &Overview) -> Option<Warning> {

@@ -14,13 +14,16 @@ mod capacity;
 mod cluster;
 mod cold_start;
 mod configuration;
+mod import;
 mod member;
+mod memory;
 pub(super) mod recovery;
 mod sharding;
 
 use std::cmp::Reverse;
 
 pub(super) use self::capacity::capacity_warnings;
+pub(super) use self::cluster::wait_reason;
 pub(super) use self::sharding::silent_shard;
 use super::Overview;
 
@@ -94,6 +97,8 @@ conditions! {
     REQUEST_QUARANTINED "request_quarantined" Warning None;
     MEMORY_HIGH "memory_high" Warning None;
     MAXMEMORY_NEAR "maxmemory_near" Warning None;
+    CACHE_SHRUNK "cache_shrunk" Warning None;
+    CLIENTS_PAUSED "clients_paused" Warning None;
     CLOCK_OFF "clock_off" Warning None;
     CLIENTS_REFUSED "clients_refused" Warning None;
     SETTING_CONFLICT "setting_conflict" Warning None;
@@ -118,8 +123,8 @@ conditions! {
 
 impl Condition {
     fn warning(self, text: impl Into<String>, advice: impl Into<String>) -> Warning {
-        let (text, advice) = (text.into(), advice.into());
-        Warning { condition: self, severity: self.severity, text, advice, command: None }
+        let (text, advice, steps) = (text.into(), advice.into(), Vec::new());
+        Warning { condition: self, severity: self.severity, text, advice, command: None, steps }
     }
 
     fn of_wrong_members(members: &str) -> Option<Self> {
@@ -135,7 +140,8 @@ impl Condition {
     }
 }
 
-/// One occurrence of a condition.
+/// One occurrence of a condition. Its advice quotes no command, because a bare one could be pasted
+/// into the wrong shard, where the same member id means another node.
 pub(crate) struct Warning {
     pub(crate) condition: Condition,
     pub(crate) severity: Health,
@@ -143,13 +149,27 @@ pub(crate) struct Warning {
     pub(crate) advice: String,
     /// A shell command that the advice refers to.
     pub(crate) command: Option<String>,
+    /// Further advice, each with its command.
+    pub(crate) steps: Vec<(String, String)>,
+}
+
+impl Warning {
+    fn run(self, command: String) -> Self {
+        Self { command: Some(command), ..self }
+    }
+
+    fn step(mut self, advice: impl Into<String>, command: String) -> Self {
+        self.steps.push((advice.into(), command));
+        self
+    }
 }
 
 impl Overview {
     /// Most severe first.
     pub(crate) fn warnings(&self) -> Vec<Warning> {
         let of_members = self.members.iter().flat_map(|it| member::warnings(it, self));
-        let mut all: Vec<Warning> = cluster::warnings(self).chain(of_members).collect();
+        let mut all: Vec<Warning> = cluster::warnings(self).collect();
+        all.extend(memory::warnings(self).chain(import::warnings(self)).chain(of_members));
         all.extend(configuration::warnings(self));
         all.extend(sharding::warnings(self));
         all.extend(backups::warnings(self).chain(cold_start::warnings(self)));
@@ -184,6 +204,9 @@ fn percent_if_full(info: &super::Info, used: &str, limit: &str) -> Option<u64> {
 }
 
 fn percent_if_near(used: u64, limit: u64) -> Option<u64> {
-    let percent = used.saturating_mul(100).checked_div(limit)?;
-    (percent >= 90).then_some(percent)
+    percent_of(used, limit).filter(|percent| *percent >= 90)
+}
+
+pub(super) fn percent_of(part: u64, whole: u64) -> Option<u64> {
+    part.saturating_mul(100).checked_div(whole)
 }

@@ -48,6 +48,17 @@ impl Overview {
         let start = command_line(&format!("mayfly {name}"), address, &self.cli_options);
         arguments.iter().fold(start, |line, it| line + " " + &quoted(it.as_ref()))
     }
+
+    /// Like [`Self::tool`], for a subcommand that any serving node of this shard can take.
+    pub(crate) fn subcommand(&self, name: &str, arguments: &[&str]) -> String {
+        let serving = self.serving_addresses();
+        self.tool(name, serving.first().unwrap_or(&self.asked_at), arguments)
+    }
+
+    /// The shell command that sends a request to this shard.
+    pub(super) fn call(&self, arguments: &[&str]) -> String {
+        self.subcommand("call", arguments)
+    }
 }
 
 /// The start of a shell command that sends a request to the node at `address`.
@@ -94,7 +105,7 @@ pub(super) fn quorum_lost(overview: &Overview) -> Warning {
          recover with this command, and then restart all nodes except {}:",
         survivor.name()
     );
-    Warning { command: Some(command), ..warning(&advice) }
+    warning(&advice).run(command)
 }
 
 /// The term and index. A node reports them only while its quorum is lost.

@@ -13,8 +13,8 @@ const HANDOVER_SECONDS_MAX: u64 = 30;
 /// For how long a failed migration is reported, unless another one follows.
 const FAILURE_SECONDS: u64 = 600;
 
-const LOGIN_ADVICE: &str = "Give the nodes a login that may run the RAFT commands on all shards: \
-    mayfly shard apply CONFIG SET masteruser USER masterauth PASSWORD";
+const LOGIN_ADVICE: &str = "Give the nodes a login that may run the RAFT commands on all shards. \
+    Set the shell variables LOGIN and PASSWORD, and run:";
 
 impl Condition {
     /// Whether all shards report the condition in the same words.
@@ -25,7 +25,8 @@ impl Condition {
 
 pub(super) fn warnings(overview: &Overview) -> Vec<Warning> {
     let view = &overview.view;
-    let mut all: Vec<_> = overview.members.iter().filter_map(wrong_option).collect();
+    let mut all: Vec<_> =
+        overview.members.iter().filter_map(|it| wrong_option(it, overview)).collect();
     match view.text("shard_phase") {
         "joining" => all.push(joining(view)),
         "superseded" => all.push(Condition::SHARD_SUPERSEDED.warning(
@@ -37,11 +38,12 @@ pub(super) fn warnings(overview: &Overview) -> Vec<Warning> {
             all.extend(overview.members.iter().flat_map(|it| unrestored(it, overview)));
             all.extend(unowned(view));
             all.extend(closed(view));
-            all.extend(view.numbered("shard").filter_map(|line| unreachable(line, view)));
-            all.extend(["users", "functions", "settings"].iter().filter_map(|it| differ(it, view)));
+            all.extend(view.numbered("shard").filter_map(|line| unreachable(line, overview)));
+            let kinds = ["users", "functions", "settings"];
+            all.extend(kinds.iter().filter_map(|it| differ(it, overview)));
             all.extend(view.numbered("shard_migration").filter_map(stuck));
             all.extend(failed(view));
-            all.extend(view.numbered("shard_link_error").filter_map(|line| denied(line, view)));
+            all.extend(view.numbered("shard_link_error").filter_map(|line| denied(line, overview)));
             all.extend(locked_out(overview));
             all.extend(outdated_list(overview));
         }
@@ -92,14 +94,13 @@ fn unrestored(member: &Member, overview: &Overview) -> impl Iterator<Item = Warn
             "" => "no shard owns their slots".to_owned(),
             owner => format!("shard {owner} owns their slots, and has not loaded them"),
         };
-        Condition::RESTORE_INCOMPLETE.warning(
+        let warning = Condition::RESTORE_INCOMPLETE.warning(
             format!("{} keys of the backup are missing: {why}.", part(line, "keys")),
-            format!(
-                "Once their slots have an owner, add them with 'mayfly restore BACKUP \
-                 --keep-existing'. Then, or to accept the loss, run: {}",
-                overview.tool("cold-start", overview.address_of(member), &["--accept"])
-            ),
-        )
+            "Once their slots have an owner, add them:",
+        );
+        let accept = overview.tool("cold-start", overview.address_of(member), &["--accept"]);
+        let restore = overview.subcommand("restore", &["BACKUP", "--keep-existing"]);
+        warning.run(restore).step("Then, or to accept the loss, run:", accept)
     })
 }
 
@@ -123,49 +124,61 @@ fn closed(view: &Info) -> Option<Warning> {
     ))
 }
 
-fn unreachable(line: &str, view: &Info) -> Option<Warning> {
+fn unreachable(line: &str, overview: &Overview) -> Option<Warning> {
+    let view = &overview.view;
     if part(line, "reachable") != "no" {
         return None;
     }
     let (name, own) = (part(line, "name"), view.text("shard_name"));
     let error = view.numbered("shard_link_error").find(|it| part(it, "to") == name);
     let error = error.map_or(String::new(), |it| format!(": {}", part(it, "error")));
-    let (effect, remedy) = match part(line, "slots") {
-        "0" => ("no shard can join".to_owned(), "or remove it with 'mayfly shard remove'"),
+    let (effect, remedy, arguments): (_, _, &[&str]) = match part(line, "slots") {
+        "0" => ("no shard can join".to_owned(), "or remove it", &[name]),
         slots => (
             format!("requests for its {slots} slots fail"),
-            "and the network between them. If its data is lost, start its nodes again, or give \
-             it up with 'mayfly shard remove --accept-data-loss'",
+            "and the network between them. If its data is lost, start its nodes again. Only if \
+             they are gone for good, abandon the shard and its keys",
+            &[name, "--accept-data-loss"],
         ),
     };
-    Some(Condition::SHARD_UNREACHABLE.warning(
+    let warning = Condition::SHARD_UNREACHABLE.warning(
         format!("Shard {name} is unreachable, so {effect}."),
-        format!("Shard {own} gets no answer from it{error}. Check its nodes, {remedy}."),
-    ))
+        format!("Shard {own} gets no answer from it{error}. Check its nodes, {remedy}:"),
+    );
+    Some(warning.run(overview.subcommand("shard remove", arguments)))
 }
 
 /// Such a shard counts as reachable, since clients can still be sent there.
-fn denied(line: &str, view: &Info) -> Option<Warning> {
+fn denied(line: &str, overview: &Overview) -> Option<Warning> {
+    let view = &overview.view;
     let (own, other) = (view.text("shard_name"), part(line, "to"));
     let (_, why) = part(line, "error").split_once(": NOAUTH ")?;
     view.numbered("shard").any(|it| part(it, "name") == other).then(|| {
-        Condition::SHARD_UNREACHABLE.warning(
+        let warning = Condition::SHARD_UNREACHABLE.warning(
             format!(
                 "Shard {other} rejects the login of shard {own}, so published messages are lost \
                  and the slot map can go stale."
             ),
             format!("{why}. {LOGIN_ADVICE}"),
-        )
+        );
+        warning.run(login_command(overview))
     })
+}
+
+/// A shell refuses to run it while a variable is unset, whereas a placeholder would be taken as is.
+fn login_command(overview: &Overview) -> String {
+    overview.subcommand("shard apply", &["CONFIG", "SET"])
+        + r#" masteruser "${LOGIN:?}" masterauth "${PASSWORD:?}""#
 }
 
 /// Open links stay logged in, so this shows before any of them fails.
 fn locked_out(overview: &Overview) -> Option<Warning> {
     let nodes = names(overview, |it| it.text("shard_login") == Some("rejected"))?;
-    Some(Condition::SHARD_OPTION_WRONG.warning(
+    let warning = Condition::SHARD_OPTION_WRONG.warning(
         format!("The ACL rejects the login of {nodes}, so new links between shards will fail."),
         LOGIN_ADVICE,
-    ))
+    );
+    Some(warning.run(login_command(overview)))
 }
 
 /// A shard without slots is about to be added or removed, so it need not be listed.
@@ -197,9 +210,9 @@ fn names(overview: &Overview, condition: impl Fn(&Member) -> bool) -> Option<Str
     (!all.is_empty()).then(|| all.join(", "))
 }
 
-fn differ(what: &str, view: &Info) -> Option<Warning> {
+fn differ(what: &str, overview: &Overview) -> Option<Warning> {
     let mut groups: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    let lines = view.numbered("shard").filter(|it| part(it, "reachable") == "yes");
+    let lines = overview.view.numbered("shard").filter(|it| part(it, "reachable") == "yes");
     for line in lines.filter(|it| !part(it, what).is_empty()) {
         groups.entry(part(line, what)).or_default().push(part(line, "name"));
     }
@@ -211,10 +224,11 @@ fn differ(what: &str, view: &Info) -> Option<Warning> {
         _ => "CONFIG SET",
     };
     (groups.len() > 1).then(|| {
-        Condition::SHARDS_DIFFER.warning(
+        let warning = Condition::SHARDS_DIFFER.warning(
             format!("The {what} differ between shards: {}.", groups.join(" versus ")),
-            format!("{command} changes only one shard. Repeat it with 'mayfly shard apply'."),
-        )
+            format!("{command} changes only one shard. Repeat it on all of them:"),
+        );
+        warning.run(overview.subcommand("shard apply", &["YOUR-COMMAND"]))
     })
 }
 
@@ -247,30 +261,31 @@ fn failed(view: &Info) -> Option<Warning> {
                 "Moving {slots} slots to shard {target} failed {} ago: {reason}.",
                 age(seconds)
             ),
-            "Remove the cause, and run the 'mayfly shard' command again.",
+            "Remove the cause, and repeat the command that started the migration.",
         )
     })
 }
 
-fn wrong_option(member: &Member) -> Option<Warning> {
+fn wrong_option(member: &Member, overview: &Overview) -> Option<Warning> {
     let (node, shard) = (member.name(), member.text("shard_name"));
     let option = member.text("shard_option");
     // A new cluster is not a shard until it has enrolled.
     if option == shard || member.state() != "up" || member.text("shard_phase") == Some("removed") {
         return None;
     }
-    let (text, advice) = match (shard, option) {
-        (None, _) => (
-            format!("{node} was started with --shard, but its cluster is not sharded."),
-            "Run 'mayfly shard enable', or remove the option.".to_owned(),
-        ),
-        (Some(shard), _) => (
+    Some(match shard {
+        None => Condition::SHARD_OPTION_WRONG
+            .warning(
+                format!("{node} was started with --shard, but its cluster is not sharded."),
+                "Remove the option, or enable sharding:",
+            )
+            .run(overview.subcommand("shard enable", option.as_slice())),
+        Some(shard) => Condition::SHARD_OPTION_WRONG.warning(
             format!("{node} was not started with --shard {shard}."),
             format!(
                 "Restart it with --shard {shard} and --shard-seeds. Otherwise, if all nodes of the \
                  shard are lost, they will not come back as this shard."
             ),
         ),
-    };
-    Some(Condition::SHARD_OPTION_WRONG.warning(text, advice))
+    })
 }

@@ -1,8 +1,8 @@
 //! Access control for every path except the probes.
 //!
-//! If `http-password` is set, a request must send it. Otherwise the request must come from this
-//! machine, use a loopback host name, and carry credentials with which the default user could run
-//! INFO. Cross-origin requests are always rejected.
+//! A request must send `http-password`, or the credentials of an ACL user who could run INFO on the
+//! client port. Without `http-password`, it must also come from this machine and use a loopback
+//! host name. Cross-origin requests are always rejected.
 //!
 //! Key names are data, and `http-password` is often shared with a monitoring system. They are
 //! therefore shown only for credentials that could also list the keys on the client port. The same
@@ -42,19 +42,17 @@ pub(crate) enum Refusal {
     NonLoopbackHost,
     #[error(
         "authentication required: send http-password with Basic auth (any user name) or as a \
-         Bearer token"
+         Bearer token, or log in as an ACL user who may run INFO"
     )]
     Password,
     #[error(
-        "authentication required: send the default user's password with Basic auth or as a Bearer \
-         token, or set http-password"
+        "authentication required: log in as an ACL user who may run INFO, or set http-password"
     )]
     UserPassword,
-    #[error("the default user is not allowed to run INFO; set http-password to use this port")]
-    UserPermissions,
+    #[error("authentication required: enter the name and password of an ACL user")]
+    NoUser,
     #[error(
-        "key names are hidden: log in as an ACL user who may run SCAN and SELECT and read all \
-         keys; if http-password is set, it must also be that user's password"
+        "key names are hidden: log in as an ACL user who may run SCAN and SELECT and read all keys"
     )]
     KeyPermissions,
     #[error("key names are hidden: this node requires client certificates, or has renamed SCAN")]
@@ -63,20 +61,24 @@ pub(crate) enum Refusal {
     ActivityRestricted,
 }
 
+impl Refusal {
+    pub(crate) fn asks_for_login(self) -> bool {
+        matches!(self, Self::Password | Self::UserPassword | Self::NoUser)
+    }
+}
+
 impl AccessControl {
     pub(crate) fn new(password: Option<&str>) -> Self {
         Self { password: password.map(|password| Sha256::digest(password).into()) }
     }
 
-    /// The checks that can be made without waiting for a core.
+    /// Checks where a request comes from.
     pub(crate) fn check(&self, headers: &HeaderMap, peer: IpAddr) -> Result<(), Refusal> {
         if is_cross_origin(headers) {
             return Err(Refusal::CrossOrigin);
         }
-        let digest = |sent| Sha256::digest(sent).into();
         match self.password {
-            Some(wanted) if password(headers).map(digest) == Some(wanted) => Ok(()),
-            Some(_) => Err(Refusal::Password),
+            Some(_) => Ok(()),
             None if !peer.is_loopback() => Err(Refusal::OtherMachine),
             // DNS rebinding: another site can resolve its own name to 127.0.0.1 and so pass the
             // origin check.
@@ -87,17 +89,24 @@ impl AccessControl {
         }
     }
 
-    /// Without `http-password`, applies the default user's ACL, so that this port reveals no more
-    /// than the client port.
-    pub(crate) fn check_user(&self, headers: &HeaderMap, users: &Acl) -> Result<(), Refusal> {
-        let user = users.default_user();
+    /// Except for `http-password`, this port reveals no more than the client port would.
+    pub(crate) fn check_login(
+        &self,
+        headers: &HeaderMap,
+        users: &Acl,
+        needs_certificate: bool,
+    ) -> Result<(), Refusal> {
         let info = lookup(b"info").expect("invariant: the node knows INFO");
-        let is_user =
-            || user.admits_anyone() || password(headers).is_some_and(|it| user.admits(&it));
+        let may_read = |user: &User| user.check(info, &[b"info"]).is_ok();
+        let digest = |sent| Sha256::digest(sent).into();
         match self.password {
-            None if !is_user() => Err(Refusal::UserPassword),
-            None if user.check(info, &[b"info"]).is_err() => Err(Refusal::UserPermissions),
-            _ => Ok(()),
+            Some(wanted) if password(headers).map(digest) == Some(wanted) => Ok(()),
+            Some(_) if !needs_certificate && named_user(headers, users).is_some_and(may_read) => {
+                Ok(())
+            }
+            Some(_) => Err(Refusal::Password),
+            None if self.logins(headers, users).any(may_read) => Ok(()),
+            None => Err(Refusal::UserPassword),
         }
     }
 
@@ -126,6 +135,13 @@ impl AccessControl {
             is_proven && user.admits(&password)
         })
     }
+}
+
+/// The user who is named in Basic authentication, if the request has one of that user's passwords.
+pub(crate) fn named_user<'a>(headers: &HeaderMap, users: &'a Acl) -> Option<&'a User> {
+    let (name, password) = credentials(headers)?;
+    let user: &User = users.get(&name)?;
+    (!user.needs_no_password() && user.admits(&password)).then_some(user)
 }
 
 /// Whether the client port accepts only clients with certificates.
@@ -190,11 +206,43 @@ fn other_machines_need_the_http_password() {
     headers.insert("host", "[::1]:8401".parse().unwrap());
     assert_eq!(AccessControl::new(None).check(&headers, local), Ok(()));
     assert_eq!(AccessControl::new(None).check(&headers, remote), Err(Refusal::OtherMachine));
-    assert_eq!(AccessControl::new(Some("a:b")).check(&headers, remote), Err(Refusal::Password));
-    let basic = format!("basic {}", STANDARD.encode("anybody:a:b"));
+    assert_eq!(AccessControl::new(Some("word")).check(&headers, remote), Ok(()));
+}
+
+#[cfg(test)]
+fn user_and_login(rules: &str, login: &str) -> (Acl, HeaderMap) {
+    let (mut users, mut headers) = (Acl::default(), HeaderMap::new());
+    let words: Vec<&[u8]> = rules.split(' ').map(str::as_bytes).collect();
+    users.set_user(words[0], &words[1..]).unwrap();
+    let basic = format!("basic {}", STANDARD.encode(login));
     headers.insert("authorization", basic.parse().unwrap());
-    assert_eq!(AccessControl::new(Some("a:b")).check(&headers, remote), Ok(()));
-    assert_eq!(AccessControl::new(Some("b")).check(&headers, remote), Err(Refusal::Password));
+    (users, headers)
+}
+
+#[test]
+fn a_login_needs_the_http_password_or_a_user_who_may_run_info() {
+    for (http_password, rules, login, is_admitted) in [
+        (Some("a:b"), "default on", "anybody:a:b", true),
+        (Some("b"), "default on", "anybody:a:b", false),
+        (Some("word"), "default on", "default:any", false),
+        (Some("word"), "default >own", "anybody:own", false),
+        (Some("word"), "ann on >own +info", "ann:own", true),
+        (Some("word"), "ann on >own +info", "ann:other", false),
+        (Some("word"), "ann off >own +info", "ann:own", false),
+        (Some("word"), "ann on nopass +info", "ann:own", false),
+        (Some("word"), "ann on >own +@all -info", "ann:own", false),
+        (None, "default on", "", true),
+        (None, "default -info", "", false),
+        (None, "default >own", "anybody:own", true),
+        (None, "default >own", "anybody:other", false),
+    ] {
+        let (users, headers) = user_and_login(rules, login);
+        let check = |needs_certificate| {
+            AccessControl::new(http_password).check_login(&headers, &users, needs_certificate)
+        };
+        assert_eq!(check(false).is_ok(), is_admitted, "{rules}, {login}");
+        assert!(!login.starts_with("ann") || check(true).is_err(), "{rules}, {login}");
+    }
 }
 
 #[test]
@@ -213,11 +261,7 @@ fn key_names_need_credentials_that_could_list_them_on_the_client_port() {
         (Some("word"), "ann off >word +@all ~*", "ann:word", false),
         (Some("word"), "ann on nopass +@all ~*", "ann:word", false),
     ] {
-        let (mut users, mut headers) = (Acl::default(), HeaderMap::new());
-        let words: Vec<&[u8]> = rules.split(' ').map(str::as_bytes).collect();
-        users.set_user(words[0], &words[1..]).unwrap();
-        let basic = format!("Basic {}", STANDARD.encode(login));
-        headers.insert("authorization", basic.parse().unwrap());
+        let (users, headers) = user_and_login(rules, login);
         let checked = AccessControl::new(http_password).check_keys(&headers, &users);
         assert_eq!(checked.is_ok(), is_shown, "{rules}, {login}");
     }

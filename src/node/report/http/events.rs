@@ -20,7 +20,7 @@ pub(crate) struct Observation {
 }
 
 pub(crate) struct Event {
-    /// `cluster` if every member sees the event, `node` if only this one does.
+    /// `cluster` if the event concerns other members too, and otherwise `node`.
     scope: &'static str,
     tone: Tone,
     text: String,
@@ -65,6 +65,12 @@ impl Observation {
         }
     }
 
+    /// The client addresses of the members that joined before this node, which ids tell.
+    pub(crate) fn older_members(&self) -> Vec<String> {
+        let older = self.members().iter().filter(|it| it.id < self.raft.member);
+        older.map(|it| it.client_address.clone()).collect()
+    }
+
     fn members(&self) -> &[Member] {
         self.raft.status.as_ref().map_or(&[], |status| &status.configuration.members)
     }
@@ -79,14 +85,15 @@ impl Observation {
 pub(crate) fn between(before: &Observation, now: &Observation, name: &str) -> Vec<Event> {
     let with_scope = |scope| move |(tone, text)| Event { scope, tone, text };
     let own = of_node(before, now, name).into_iter().map(with_scope("node"));
-    own.chain(of_cluster(before, now).into_iter().map(with_scope("cluster"))).collect()
+    own.chain(of_cluster(before, now, name).into_iter().map(with_scope("cluster"))).collect()
 }
 
-fn of_cluster(before: &Observation, now: &Observation) -> Vec<(Tone, String)> {
+/// A node that is cut off must not speak for the cluster, so it names itself in what it has lost.
+fn of_cluster(before: &Observation, now: &Observation, name: &str) -> Vec<(Tone, String)> {
     let mut events = Vec::new();
     // A joining node replays the cluster's history, which must not be reported as new events.
     if !matches!(before.state, NodeState::Uninitialized | NodeState::Joining) {
-        events = of_members(before, now);
+        events = of_members(before, now, name);
         if now.level != before.level {
             events.push((Tone::Note, format!("The cluster was upgraded to level {}", now.level)));
         }
@@ -96,13 +103,13 @@ fn of_cluster(before: &Observation, now: &Observation) -> Vec<(Tone, String)> {
             Some((leader, term)) => {
                 (Tone::Election, format!("{} was elected leader for term {term}", leader.slot))
             }
-            None => (Tone::Trouble, "The cluster has no leader".to_owned()),
+            None => (Tone::Trouble, format!("{name} has no leader")),
         });
     }
     events
 }
 
-fn of_members(before: &Observation, now: &Observation) -> Vec<(Tone, String)> {
+fn of_members(before: &Observation, now: &Observation, name: &str) -> Vec<(Tone, String)> {
     let mut events = Vec::new();
     let has = |seen: &Observation, id| seen.members().iter().any(|member| member.id == id);
     let cannot_reach = |seen: &Observation, id| seen.raft.voters_gone().any(|voter| voter.id == id);
@@ -112,8 +119,8 @@ fn of_members(before: &Observation, now: &Observation) -> Vec<(Tone, String)> {
     for Member { id, slot, .. } in now.members() {
         events.push(match (has(before, *id), cannot_reach(before, *id), cannot_reach(now, *id)) {
             (false, ..) => (Tone::Note, format!("{slot} joined as member {id}")),
-            (true, false, true) => (Tone::Trouble, format!("Lost the connection to {slot}")),
-            (true, true, false) => (Tone::Note, format!("Reconnected to {slot}")),
+            (true, false, true) => (Tone::Trouble, format!("{name} lost the connection to {slot}")),
+            (true, true, false) => (Tone::Note, format!("{name} reconnected to {slot}")),
             _ => continue,
         });
     }

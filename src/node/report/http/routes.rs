@@ -8,7 +8,7 @@ use hyper::http::request::Parts;
 use hyper::{Method, Response, StatusCode};
 use tokio::sync::Mutex;
 
-use super::access::{AccessControl, Refusal, check_client_port, needs_certificate};
+use super::access::{AccessControl, Refusal, check_client_port, named_user, needs_certificate};
 use super::activity::ClusterActivity;
 use super::prefixes::ClusterPrefixes;
 use super::source::{Reports, Source};
@@ -22,8 +22,10 @@ const PAGE: &str = concat!(
     include_str!("page/page.html"),
     "<style>\n",
     include_str!("page/page.css"),
-    "</style>\n<script>\n",
+    "</style>\n<script>\n\"use strict\";\n",
+    include_str!("page/dom.js"),
     include_str!("page/charts.js"),
+    include_str!("page/summary.js"),
     include_str!("page/cache.js"),
     include_str!("page/prefixes.js"),
     include_str!("page/activity.js"),
@@ -36,14 +38,14 @@ const PAGE: &str = concat!(
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; connect-src 'self'; img-src data:; \
     style-src 'unsafe-inline'; script-src 'unsafe-inline'; frame-ancestors 'none'";
 
-const PATHS: &str = "not found; available paths: /, /status, /keys, /prefixes, /activity, /info, \
-    /metrics, /livez, /readyz and /rollz";
+const PATHS: &str = "not found; available paths: /, /login, /status, /keys, /prefixes, /activity, \
+    /info, /metrics, /livez, /readyz and /rollz";
 
 /// How long the answers of other nodes are cached, so that more pages do not mean more queries.
 pub(super) const CACHE_AGE_MAX: Duration = Duration::from_millis(500);
 
 /// A member that takes longer than this to reply is shown as silent.
-const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Routes {
     source: Source,
@@ -63,6 +65,8 @@ struct Status {
 
 enum Content {
     Page,
+    /// Makes the browser ask for an ACL user, which it does only after a refusal.
+    Login,
     Status,
     Keys,
     Prefixes,
@@ -95,6 +99,7 @@ impl Routes {
             "/readyz" => return verdict(probes::is_ready(&self.source, Ready::Serves).await),
             "/rollz" => return verdict(probes::is_ready(&self.source, Ready::Roll).await),
             "/" => Content::Page,
+            "/login" => Content::Login,
             "/status" => Content::Status,
             "/keys" => Content::Keys,
             "/prefixes" => Content::Prefixes,
@@ -105,7 +110,7 @@ impl Routes {
         };
         match self.authorize(request, peer, &content).await {
             Ok(reports) => self.render(content, request, &reports).await,
-            Err(refusal @ (Refusal::Password | Refusal::UserPassword)) => {
+            Err(refusal) if refusal.asks_for_login() => {
                 line(StatusCode::UNAUTHORIZED, &refusal.to_string())
             }
             Err(refusal) => line(StatusCode::FORBIDDEN, &refusal.to_string()),
@@ -118,10 +123,14 @@ impl Routes {
         peer: IpAddr,
         content: &Content,
     ) -> Result<Reports<'_>, Refusal> {
-        self.access.check(&request.headers, peer)?;
-        let reports = self.source.reports().await;
-        self.access.check_user(&request.headers, &reports.users)?;
         let settings = || Live::new(Arc::clone(&self.source.settings));
+        let (headers, users) = (&request.headers, self.source.users());
+        self.access.check(headers, peer)?;
+        self.access.check_login(headers, &users, needs_certificate(&settings()))?;
+        if matches!(content, Content::Login) && named_user(headers, &users).is_none() {
+            return Err(Refusal::NoUser);
+        }
+        let reports = self.source.reports().await;
         if matches!(content, Content::Keys | Content::Prefixes) {
             self.access.check_keys(&request.headers, &reports.users)?;
             check_client_port(&settings())?;
@@ -139,6 +148,7 @@ impl Routes {
     ) -> Response<String> {
         let (kind, body) = match content {
             Content::Page => ("text/html; charset=utf-8", PAGE.to_owned()),
+            Content::Login => return line(StatusCode::SEE_OTHER, "logged in"),
             Content::Metrics => {
                 ("text/plain; version=0.0.4; charset=utf-8", metrics::text(reports))
             }
@@ -198,6 +208,7 @@ fn respond(status: StatusCode, kind: &'static str, body: String) -> Response<Str
         StatusCode::UNAUTHORIZED => {
             head.header("www-authenticate", "Basic realm=\"Mayfly\", charset=\"UTF-8\"")
         }
+        StatusCode::SEE_OTHER => head.header("location", "./"),
         StatusCode::METHOD_NOT_ALLOWED => head.header("allow", "GET, HEAD"),
         _ => head,
     };

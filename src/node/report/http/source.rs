@@ -64,9 +64,13 @@ impl Source {
         let sample = self.sampling().engine.last().clone();
         let EngineSample { report: mut engine, thread_stat } = sample;
         engine.thread_cpu = thread_stat.map(|it| process::cpu_seconds_at(&it)).unwrap_or_default();
+        Reports { source: self, raft, engine, users: self.users(), is_fresh }
+    }
+
+    /// The ACL users of the client port.
+    pub(super) fn users(&self) -> Arc<Acl> {
         let users = self.shared.shards.bus.users();
-        let users = if users.is_seeded() { users } else { self.configured_users() };
-        Reports { source: self, raft, engine, users, is_fresh }
+        if users.is_seeded() { users } else { self.configured_users() }
     }
 
     /// The users from this node's configuration, which apply until it has the cluster's users.

@@ -3,18 +3,22 @@
 //! `timeline_points` has one point per second, separated by `;`. A point is the node's monotonic
 //! time in milliseconds followed by the [`COLUMNS`] and the [`CACHE_COLUMNS`]. A latency is `-` if
 //! there were no requests.
-//! `timeline_eventN` holds the time, scope, tone and text of an event.
+//! `timeline_eventN` holds the time, scope, tone and text of an event. A node that joins later
+//! inherits the events of the older members, so that a rolling restart does not erase them.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::events::{self, Observation};
+use super::routes::MEMBER_TIMEOUT;
 use super::source::Source;
 use crate::node::host::process;
 use crate::node::host::tasks::sleep;
-use crate::node::overview::{CACHE_COLUMNS, COLUMNS};
+use crate::node::overview::{Ask, CACHE_COLUMNS, COLUMNS, NodeSurvey, merge_events};
 use crate::node::shared::stats::durations::Distribution;
+use crate::node::shared::status::state::NodeState;
 use crate::numbers::Millis;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -66,6 +70,7 @@ impl Totals {
 pub(crate) async fn record(source: Source) {
     let (mut points, mut events) = (VecDeque::new(), VecDeque::new());
     let (mut totals, mut latest) = (Totals::of(&source), Observation::at_start());
+    let mut has_inherited = false;
     loop {
         sleep(INTERVAL).await;
         source.refresh().await;
@@ -76,10 +81,34 @@ pub(crate) async fn record(source: Source) {
         let before = std::mem::replace(&mut latest, Observation::of(raft, &source.shared));
         let new_events = events::between(&before, &latest, &source.shared.identity.slot);
         events.extend(new_events.iter().map(|event| format!("{} {event}", totals.at_ms)));
+        let older = if has_inherited { Vec::new() } else { latest.older_members() };
+        if !older.is_empty() && has_missed_events(&source) {
+            has_inherited = true;
+            let inherited = inherit(&source, &older).await;
+            inherited.into_iter().for_each(|line| events.push_front(line));
+        }
         events.drain(..events.len().saturating_sub(EVENTS_MAX));
         let mut fields = vec![("timeline_points".to_owned(), points.make_contiguous().join(";"))];
         let names = (1..).map(|number| format!("timeline_event{number}"));
         fields.extend(names.zip(events.iter().cloned()));
         source.sampling().set_timeline(fields);
     }
+}
+
+/// Whether this node serves a cluster that is older than its process.
+fn has_missed_events(source: &Source) -> bool {
+    let created_ms = source.sampling().engine.last().report.history.created_ms;
+    source.shared.lifecycle.state() == NodeState::Up
+        && created_ms < source.shared.identity.started_unix_ms
+}
+
+/// The events that these members recorded before this node started, newest first.
+async fn inherit(source: &Source, addresses: &[String]) -> Vec<String> {
+    let survey = NodeSurvey::new(Arc::clone(&source.settings), MEMBER_TIMEOUT);
+    let now_ms = source.clock.now().monotonic_ms as i64;
+    let answers = survey.of_sections(&["raft", "timeline"]).answers(addresses).await;
+    let events = merge_events(answers.values().flatten()).into_iter();
+    let lines = events.map(|it| (now_ms.saturating_sub_unsigned(it.age_ms), it.tone, it.text));
+    let lines = lines.filter(|(at_ms, ..)| *at_ms < 0);
+    lines.map(|(at_ms, tone, text)| format!("{at_ms} cluster {tone} {text}")).collect()
 }

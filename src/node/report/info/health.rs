@@ -9,6 +9,7 @@ use super::{Fields, NodeView, Sources, Value, as_answer};
 use crate::base::limits::EVICTION_SLACK_BYTES;
 use crate::engine::base::pools::Pool;
 use crate::engine::state::flushes::Flush;
+use crate::engine::state::pause::Paused;
 use crate::node::cluster::lifecycle::readiness;
 use crate::node::overview::{Condition, Health, ONLY_VOTER, Overview};
 use crate::node::shared::mail::payloads::membership::Ready;
@@ -52,16 +53,32 @@ pub(crate) fn fields(&Sources { raft, engine, view, .. }: &Sources<'_>) -> Field
             ("health_certificate_due", now >= expiry.warn_at),
         ]);
     }
+    if let Some(it) = engine.shrinkage {
+        let record = fields![
+            ("id", it.member.0),
+            ("cause", it.cause),
+            ("usual_bound", it.usual_bound),
+            ("limit", it.limit_bytes),
+            ("needed", it.needed_bytes),
+        ];
+        all.extend(fields![("health_cache_shrunk", record)]);
+    }
     all.extend(occasional(view));
     all
 }
 
 /// The fields that a healthy member omits.
-fn occasional(NodeView { shared, settings, .. }: &NodeView<'_>) -> Fields {
+fn occasional(NodeView { shared, settings, now_ms, .. }: &NodeView<'_>) -> Fields {
     let mut all = Fields::new();
     let limits = shared.net.refused.recent_limits(Instant::now());
     if !limits.is_empty() {
         all.extend(fields![("health_clients_refused", limits.join(","))]);
+    }
+    let pause = &shared.clients.pause;
+    if let Some(paused) = pause.at(*now_ms, &shared.raft.log_ms).filter(|_| !pause.refuses_writes())
+    {
+        let what = if paused == Paused::All { "all" } else { "writes" };
+        all.extend(fields![("health_clients_paused", what)]);
     }
     if shared.lifecycle.bootstraps_alone.load(Relaxed) {
         all.extend(fields![("health_bootstraps_alone", true)]);

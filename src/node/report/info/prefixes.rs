@@ -32,5 +32,6 @@ fn row(row: &Row) -> Value {
 
 fn parts(totals: Totals) -> Fields {
     let known = |(name, number): (&str, Option<u64>)| Some((name.to_owned(), number?.into()));
-    totals.parts().into_iter().filter_map(known).collect()
+    let skipped = totals.skipped_parts().map(|(name, bytes)| (name, bytes.into()));
+    totals.parts().into_iter().filter_map(known).chain(skipped).collect()
 }

@@ -180,6 +180,9 @@ fn member_record(
             record.extend(fields![("slow_rounds", peer.slow_rounds)]);
         }
     }
+    if status.configuration.members.iter().any(|it| it.slot == member.slot && it.id > member.id) {
+        record.extend(fields![("being_replaced", true)]);
+    }
     if member.observer {
         record.extend(fields![("observer", true)]);
     }

@@ -167,6 +167,7 @@ pub(super) fn databases(sources: &Sources<'_>) -> Fields {
             ("hits", stats.hits),
             ("misses", stats.misses),
             ("evicted_keys", stats.evicted),
+            ("unevictable", stats.unevictable_bytes),
         ];
         (format!("database{number}"), record.into())
     };

@@ -216,6 +216,7 @@ impl ApplyRole {
         if std::mem::replace(&mut self.gate.now_ms, now.monotonic_ms) != now.monotonic_ms {
             self.charge_engine();
             self.free_some();
+            self.machine.engine.keyspace.count_unevictable(now.monotonic_ms);
             self.gate.refresh(&self.shared);
             let interval = match self.responder.has_state {
                 true => self.settings.snapshot_interval,

@@ -13,6 +13,7 @@ use crate::node::shared::mail::admin::Admin;
 use crate::node::shared::mail::{
     BlockedNews, BootstrapNews, ForPeers, RaftRequest, RecoveryNews, ShutdownStep, SnapshotNews,
 };
+use crate::snapshot::SnapshotError;
 
 impl RaftRole {
     pub(super) fn on_request(&mut self, ring: &mut Ring, message: RaftRequest) {
@@ -47,8 +48,12 @@ impl RaftRole {
             }
             SnapshotNews::Read { transfer, result } => {
                 self.shared.raft.snapshot_chunks_read.fetch_add(1, Ordering::Relaxed);
+                if let Err(error @ SnapshotError::TooLarge { .. }) = &result {
+                    self.shared.lifecycle.set_join_refusal(&error.to_string());
+                }
                 let installed = member.on_chunk_read(ring, &self.apply, transfer, result);
                 if let Some((index, configuration)) = installed {
+                    self.shared.lifecycle.set_join_refusal("");
                     self.on_configuration(index, &configuration);
                 }
             }

@@ -1,7 +1,9 @@
 //! The data behind INFO and similar replies. The raft and apply roles each supply a report, and the
 //! client's net role formats the reply.
 
-use crate::engine::keyspace::{CompressionStats, DatabaseStats, KeyCounts, KeyspaceStats};
+use crate::engine::keyspace::{
+    CompressionStats, DatabaseStats, KeyCounts, KeyspaceStats, Shrinkage,
+};
 use crate::engine::state::flushes::Flushes;
 use crate::engine::state::history::History;
 use crate::engine::state::quarantine::Quarantine;
@@ -144,6 +146,7 @@ pub(crate) struct EngineReport {
     pub(crate) memory_ceiling: u64,
     /// The size above which keys are evicted, or without eviction, `maxmemory`; 0 if there is none.
     pub(crate) memory_bound: usize,
+    pub(crate) shrinkage: Option<Shrinkage>,
     /// Whether the data is so large that commands that may add to it are rejected.
     pub(crate) rejects_growth: bool,
     pub(crate) forced_evictions: u64,
@@ -258,6 +261,7 @@ impl EngineReport {
             memory: keyspace.memory(),
             memory_ceiling: keyspace.ceiling().bytes().unwrap_or(0),
             memory_bound: keyspace.bound().unwrap_or(0),
+            shrinkage: keyspace.shrinkage(),
             rejects_growth: keyspace.rejects_growth(),
             forced_evictions: stats.forced_evictions,
             panics: engine.panics.on_this_node,

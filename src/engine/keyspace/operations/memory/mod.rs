@@ -15,8 +15,12 @@ mod databases;
 mod evict;
 mod limit;
 mod room;
+mod shrinkage;
+mod unevictable;
 
 use self::limit::Limit;
+pub(crate) use self::shrinkage::Shrinkage;
+use self::unevictable::Census;
 use crate::engine::base::settings::{Policy, SettingKey, Settings};
 use crate::engine::keyspace::entry::elements_footprint;
 use crate::engine::keyspace::table::Position;
@@ -33,6 +37,7 @@ pub(in crate::engine) struct Account {
     scope: Scope,
     limit: Limit,
     ttl: TtlBounds,
+    census: Census,
     /// Whether client writes are rejected.
     read_only: bool,
 }

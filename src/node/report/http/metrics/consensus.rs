@@ -22,10 +22,11 @@ pub(crate) fn write(out: &mut Exposition, reports: &Reports<'_>, info: &Sections
     let identity = [
         ("version", crate::VERSION),
         ("name", &shared.identity.slot),
+        ("zone", &field(info, "availability_zone").to_string()),
         ("member", &field(info, "raft_node_id").to_string()),
         ("cluster_id", &field(info, "raft_dbid").to_string()),
     ];
-    out.family("mayfly_node_info", "This node's version, name and ids.").sample(&identity, 1);
+    out.family("mayfly_node_info", "This node's version, name, zone and ids.").sample(&identity, 1);
     state_flags(out, raft, shared.lifecycle.state(), info);
     conditions(out, info);
     out.family("mayfly_leader_changes_total", "Leader changes seen by this node.")

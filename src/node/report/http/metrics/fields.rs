@@ -78,6 +78,8 @@ pub(crate) static FIELDS: &[Field] = &[
     ("mem_unaccounted", "mayfly_memory_unaccounted_bytes", "Live bytes that belong to no memory pool."),
     ("mem_bound", "mayfly_memory_bound_bytes", "Size of the data above which keys are evicted, or else maxmemory; 0 means unlimited."),
     ("mem_forced_evictions", "mayfly_forced_evictions_total", "Keys evicted regardless of their use, for a large request or a burst of writes."),
+    ("mem_planned_bound", "mayfly_memory_planned_bound_bytes", "What the bound returns to after a cache has shrunk under memory pressure."),
+    ("compression_enabled", "mayfly_compression_enabled", "1 if compress-values is on."),
     ("compressed_values", "mayfly_compressed_values", "Strings that are stored compressed."),
     ("compressed_plain_bytes", "mayfly_compressed_plain_bytes", "Length of the compressed strings before compression."),
     ("compressed_stored_bytes", "mayfly_compressed_stored_bytes", "Length of the compressed strings as they are stored."),

@@ -16,6 +16,7 @@ use self::exposition::Exposition;
 use super::source::Reports;
 use crate::engine::base::pools::Pool;
 use crate::engine::keyspace::DatabaseStats;
+use crate::engine::state::flushes::FlushKind;
 use crate::node::report::info::{Sections, Value};
 
 pub(crate) fn text(reports: &Reports<'_>) -> String {
@@ -25,6 +26,12 @@ pub(crate) fn text(reports: &Reports<'_>) -> String {
     fields::write(&mut out, &info, fields::FIELDS);
     write_pools(&mut out, &info);
     write_databases(&mut out, &reports.engine.database_stats);
+    let flushes = reports.engine.flushes.all().iter().filter(|it| it.kind != FlushKind::Restoring);
+    out.family(
+        "mayfly_last_flush_timestamp_seconds",
+        "Unix time of the last flush; 0 without one.",
+    )
+    .value(flushes.map(|it| it.time_ms / 1000).max().unwrap_or(0));
     consensus::write(&mut out, reports, &info);
     shards::write(&mut out, &info);
     out.text
@@ -50,6 +57,9 @@ fn write_databases(out: &mut Exposition, databases: &[(u8, DatabaseStats)]) {
         }
     };
     family("mayfly_db_used_bytes", "Size of the database's keys and values.", |it| it.bytes as u64);
+    family("mayfly_db_unevictable_bytes", "Size of the keys that the policy cannot evict.", |it| {
+        it.unevictable_bytes as u64
+    });
     family("mayfly_db_limit_bytes", "The database's own limit; 0 means none.", |it| {
         it.limit.unwrap_or(0) as u64
     });

@@ -21,8 +21,7 @@ const showImports = ({ imports }) =>
   show("imports", imports.filter((it) => it.state !== "failed").map(importNotice));
 
 function showList(id, items, { needs, empty, headings, cells }) {
-  const hidden = `Hidden: log in as an ACL user who may ${needs}. `
-    + "If http-password is set, it must also be that user's password.";
+  const hidden = `Hidden: log in as an ACL user who may ${needs}.`;
   show(id, [items?.length ? table(headings, items.map(cells)) : remark(items ? empty : hidden)]);
 }
 

@@ -4,11 +4,8 @@ const RECENT_MS = 60000;
 
 const hitPercent = (hits, misses) => (hits + misses ? (100 * hits) / (hits + misses) : null);
 
-const fullPercent = ({ data_bytes, cache }) =>
-  (cache.bound_bytes ? (100 * data_bytes) / cache.bound_bytes : null);
-
 // Each member counts the reads of its own clients, but every member applies every eviction.
-function showCache({ cache, data_bytes, databases, history }) {
+function showCache({ cache, databases, history }) {
   const recent = (column) => history.map((columns) => columns[column]
     .filter((_, at) => columns.age_ms[at] < RECENT_MS).reduce((sum, value) => sum + value, 0));
   const total = (column) => recent(column).reduce((sum, value) => sum + value, 0);
@@ -18,7 +15,10 @@ function showCache({ cache, data_bytes, databases, history }) {
     fact("Hit ratio since start", percent(hitPercent(cache.hits, cache.misses))),
     fact("Evicted, last minute", count(Math.max(0, ...recent("evictions")))),
     fact("Evicted since start", count(cache.evicted_keys)),
-    fact("Data", bytes(data_bytes), cache.bound_bytes ? ` of ${bytes(cache.bound_bytes)}` : ""),
+    fact("Data", bytes(cache.data_bytes), cache.bound_bytes ? ` of ${bytes(cache.bound_bytes)}` : ""),
+    fact("Cannot be evicted", bytes(cache.unevictable_bytes)),
+    fact("Compression", cache.compresses ? "On" : "Off",
+      cache.saved_bytes ? `, saves ${bytes(cache.saved_bytes)}` : ""),
   ]);
   show("policy", [html("span", {}, `${cache.policy ?? ""}${limit}`)]);
   showDatabases(databases);
@@ -36,22 +36,16 @@ function showDatabases(databases) {
     : remark("No database is in use.")]);
 }
 
-function table(headings, rows) {
-  const line = (tag, cells) => html("tr", {}, ...cells.map((cell) => html(tag, {}, cell)));
-  return html("table", {}, line("th", headings), ...rows.map((cells) => line("td", cells)));
-}
-
-const code = (text) => html("code", {}, text);
-const remark = (text) => html("p", {}, small(text));
+const keyName = (name) => (name ? code(name) : "(empty name)");
 const keyTable = (keys, heading, valueOf) => table(["Key", "DB", "Type", heading],
-  keys.map((it) => [code(it.name), it.database, it.type, valueOf(it)]));
+  keys.map((it) => [keyName(it.name), it.database, it.type, valueOf(it)]));
 
 // Current requests come first. Without any, the counters of an LFU policy still show past ones.
 const heat = { sampled: [], counted: [], refusal: null };
 
 function showHottest(news) {
   const { sampled, counted, refusal } = Object.assign(heat, news);
-  const rates = sampled.map((it) => [code(it.name), it.database, count(it.requests_per_second)]);
+  const rates = sampled.map((it) => [keyName(it.name), it.database, count(it.requests_per_second)]);
   if (refusal) show("hottest", [remark(refusal)]);
   else if (rates.length) show("hottest", [table(["Key", "DB", "Requests/s"], rates)]);
   else if (counted.length) show("hottest", [keyTable(counted, "Counter", (it) => it.counter)]);

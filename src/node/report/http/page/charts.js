@@ -1,16 +1,5 @@
-// DOM helpers, unit formatting and line charts. Strings from nodes are always inserted as text,
-// never as markup.
-"use strict";
-
-function filled(element, attributes, children) {
-  for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
-  element.append(...children);
-  return element;
-}
-const html = (tag, attributes, ...children) =>
-  filled(document.createElement(tag), attributes, children);
-const svg = (tag, attributes, ...children) =>
-  filled(document.createElementNS("http://www.w3.org/2000/svg", tag), attributes, children);
+// biome-ignore-all lint/correctness/noUnusedVariables: the page's scripts share one scope.
+// Unit formatting and line charts.
 
 const scaled = (step, units) => (value) => {
   if (value === null) return "–";

@@ -1,11 +1,8 @@
 // Polls the node for the cluster status once a second, and renders it.
 
-const SIGNS = { ok: "✓", warning: "▲", critical: "✕", election: "★", note: "•", trouble: "▲" };
-const VERDICTS = {
-  ok: "The cluster is healthy",
-  warning: "The cluster needs attention",
-  critical: "The cluster has a critical problem",
-};
+// A hidden page needs only the health, for its title.
+const [POLL_MS, HIDDEN_POLL_MS] = [1000, 4000];
+
 const STATES = { up: "ok", gone: "critical", quorum_lost: "critical", wrong: "critical" };
 
 // Keyed by cluster and member. A departed member's lines stay until they scroll off the charts.
@@ -13,88 +10,22 @@ const histories = new Map();
 // Keyed by address, so that a restarted node keeps its colour.
 const styles = new Map();
 let last = null;
+let polledAt = 0;
 
 function styleOf(address) {
   if (!styles.has(address)) styles.set(address, styles.size);
   return styles.get(address);
 }
 
-// Replaces only the children that changed, so that text stays selected and screen readers do not
-// repeat themselves.
-function show(id, children) {
-  const parent = document.getElementById(id);
-  children.forEach((child, at) => {
-    const existing = parent.children[at];
-    if (!existing) parent.append(child);
-    else if (!existing.isEqualNode(child)) existing.replaceWith(child);
-  });
-  while (parent.children.length > children.length) parent.lastChild.remove();
-}
-
-const sign = (tone, text = "") => html("span", { class: `sign ${tone}` }, `${SIGNS[tone]} ${text}`);
-const fact = (name, ...value) => html("div", {}, html("dt", {}, name), html("dd", {}, ...value));
-const row = (...children) => html("div", { class: "row" }, ...children);
-const small = (text) => html("small", {}, text);
-const sumOf = (items, name) => items.reduce((sum, item) => sum + item[name], 0);
-const pageLink = ({ address, http_port, name }) =>
-  html("a", { href: `http://${address.replace(/\d+$/, http_port)}/` }, name);
-const command = (text) =>
-  html("span", { class: "command" }, html("code", {}, text),
-    small("If needed, add your certificates and export REDISCLI_AUTH."));
-const notice = (tone, text, ...advice) =>
-  html("div", { class: `card notice ${tone}` }, sign(tone), html("b", {}, text),
-    html("p", {}, ...advice));
-
-// With shards, the worst one counts: it evicts or is slow whatever the others do.
-function loadFacts(state) {
-  const all = state.shards?.flatMap((shard) => shard.status ?? []) ?? [state];
-  const worst = (figure) => {
-    const known = all.map(figure).filter((value) => value !== null);
-    return known.length ? Math.max(...known) : null;
-  };
-  return [
-    fact(state.shards ? "Fullest shard" : "Full", percent(worst(fullPercent))),
-    fact("Write p99", micros(worst((it) => it.write_p99_micros))),
-    fact("Read p99", micros(worst((it) => it.read_p99_micros))),
-  ];
-}
-
-function showSummary(state) {
-  const named = (id) => state.members.find((member) => member.id === id)?.name;
-  // Of a shard that does not answer, only the addresses are known.
-  const members = state.shards?.flatMap((shard) =>
-    shard.status?.members ?? shard.addresses.map(() => ({ requests_per_second: 0 })))
-    ?? state.members;
-  const up = members.filter((member) => member.state === "up").length;
-  const led = state.shards?.filter((shard) => shard.status?.leader).length;
-  const lead = state.shards ? `${led} of ${state.shards.length} shards with a leader`
-    : `Leader: ${named(state.leader) ?? "none"} · term ${state.term}`;
-  const cluster = state.cluster ? `cluster ${state.cluster.slice(0, 8)}` : "no cluster";
-  document.title = `${SIGNS[state.health]} ${up}/${members.length} · Mayfly`;
-  const origin = `${cluster} · level ${state.level} · viewed from ${named(state.asked)}`;
-  show("origin", [html("span", {}, origin)]);
-  show("verdict", [
-    sign(state.health),
-    html("div", {}, html("h1", {}, VERDICTS[state.health]), html("p", {}, lead)),
-  ]);
-  const backupAge = state.backup_age_seconds;
-  show("totals", [
-    fact("Members up", `${up} of ${members.length}`),
-    fact("Requests/s", count(sumOf(members, "requests_per_second"))),
-    fact("Keys", count(state.keys)),
-    fact("Data", bytes(state.data_bytes)),
-    ...loadFacts(state),
-    fact("Last backup", backupAge === null ? "None" : `${age(backupAge)} ago`),
-  ]);
-  show("warnings", state.warnings.map((it) =>
-    notice(it.severity, it.text, it.advice, ...(it.command ? [command(it.command)] : []))));
-}
+const pageLink = ({ address, http_port }, text) =>
+  html("a", { href: `http://${address.replace(/\d+$/, http_port)}/` }, text);
 
 function memberCard(member) {
   const { memory_bytes: used, memory_limit_bytes: limit } = member;
   const role = member.role === "leader" ? "★ leader" : member.role;
   const about = [`member ${member.id}`];
   if (member.name !== member.address) about.push(member.address);
+  if (member.zone) about.push(`zone ${member.zone}`);
   if (member.version) about.push(`v${member.version}`, age(member.uptime_seconds));
   const share = limit ? [html("div", { style: `width: ${Math.min(used / limit, 1) * 100}%` })] : [];
   const owners = { ...member.memory_pool_bytes, unaccounted: member.memory_unaccounted_bytes };
@@ -113,23 +44,6 @@ function memberCard(member) {
     row(small("Process memory"), small(limit ? `${bytes(used)} of ${bytes(limit)}` : bytes(used))),
     html("div", { class: "bar" }, ...share),
     html("div", { class: "pools" }, ...pools));
-}
-
-function showAnswers(state) {
-  const needed = state.memory_needed_bytes;
-  const parts = ["data", "log", "buffers"].map((part) => `${part} ${bytes(needed[part])}`);
-  const gone = state.members.filter((member) => state.voters_gone.includes(member.id));
-  const restart = state.may_restart
-    ? [sign("ok", "Yes"), ", one at a time"]
-    : [sign("warning", "No"), `, ${state.restart_obstacle}`];
-  show("answers", [
-    fact("Is it safe to restart a node?", ...restart),
-    fact("Are any voters unreachable?",
-      gone.map((it) => `Member ${it.id} (${it.address})`).join(", ") || "No"),
-    fact("How much memory does a node need?", `${bytes(needed.total)}: ${parts.join(", ")}`),
-    ...(state.cold_start ? [fact("What would a cold start load?", state.cold_start)] : []),
-    fact("How do I take a backup?", state.backup ? command(state.backup) : "–"),
-  ]);
 }
 
 function remember(state, now) {
@@ -164,11 +78,14 @@ function showCharts() {
 }
 
 function showOffline(reason) {
-  const others = last?.state.members.filter((it) => it.http_port && it.id !== last.state.asked);
-  const links = (others ?? []).map(pageLink);
+  const { shards, shard: own, asked } = last?.state ?? {};
+  const groups = shards ?? [{ status: last?.state }];
+  const links = groups.flatMap(({ name: shard, status }) => (status?.members ?? [])
+    .filter((it) => it.http_port && (shard !== own || it.id !== asked))
+    .map((it) => pageLink(it, shard ? `${it.name} (shard ${shard})` : it.name)));
   const since = last ? `Last updated at ${new Date(last.at).toLocaleTimeString()}. ` : "";
   const advice = `${since}Retrying automatically.${links.length ? " Other nodes:" : ""}`;
-  document.title = "? Mayfly";
+  showVerdict("critical", "The status is unknown", reason, "unknown");
   show("offline", [notice("critical", reason, advice, ...links)]);
 }
 
@@ -183,9 +100,8 @@ function showState(state) {
   showCharts();
   showCache(state);
   show("events", state.events.map(({ tone, text, age_ms }) =>
-    html("li", {}, sign(tone), html("span", {}, text),
+    html("li", { "data-key": text }, sign(tone), html("span", {}, text),
       html("time", {}, `${age(age_ms / 1000)} ago`))));
-  showAnswers(state);
 }
 
 function get(path) {
@@ -206,9 +122,10 @@ async function fetchStatus() {
 }
 
 async function poll() {
-  // Skip polling while the page is hidden, so that it puts no load on the cluster.
-  const state = document.hidden && last ? null : await fetchStatus();
-  setTimeout(poll, 1000);
+  const isDue = !document.hidden || Date.now() - polledAt >= HIDDEN_POLL_MS;
+  if (isDue) polledAt = Date.now();
+  const state = isDue ? await fetchStatus() : null;
+  setTimeout(poll, POLL_MS);
   if (state) showState(state);
 }
 
@@ -221,7 +138,7 @@ async function pollGuarded(path, showContent, showRefusal) {
   } catch {
     // The status poll reports that the node is not responding.
   }
-  setTimeout(pollGuarded, 1000, path, showContent, showRefusal);
+  setTimeout(pollGuarded, POLL_MS, path, showContent, showRefusal);
 }
 
 show("charts", CHARTS.map(({ column, title, note }) =>

@@ -1,27 +1,31 @@
 // biome-ignore-all lint/correctness/noUnusedVariables: the page's scripts share one scope.
 // What fills the memory of all shards, by key prefix.
 
-const PREFIX_HEADINGS = ["Prefix", "DB", "Keys", "Size", "Share", "No TTL", "Idle",
-  "Saved", "Savable"];
+const PREFIX_HEADINGS = ["Prefix", "Share", "Size", "Keys", "DB", "No TTL", "Idle",
+  "Saved", "Savable", "Skipped"];
 
-function showPrefixes({ age_ms, is_searching, is_estimate, rows, other, total, problems }) {
+function showPrefixes({ age_ms, is_searching, is_estimate, rows, other, total, notes, problems }) {
   const share = (part, whole) => percent(part === null ? null : (100 * part) / whole);
-  const cells = (name, it) => [name, it.database ?? "", count(it.keys), bytes(it.bytes),
-    share(it.bytes, total.bytes), share(it.no_ttl_bytes, it.bytes), share(it.idle_bytes, it.bytes),
-    bytes(it.saved_bytes), bytes(it.savable_bytes)];
+  const cells = (name, it) => [name, share(it.bytes, total.bytes), bytes(it.bytes), count(it.keys),
+    it.database ?? "", share(it.no_ttl_bytes, it.bytes), share(it.idle_bytes, it.bytes),
+    bytes(it.saved_bytes), bytes(it.savable_bytes), it.skip_reason ?? "–"];
+  const outline = (families, depth) => families.flatMap((it) => {
+    const indent = depth ? { class: "part", style: `margin-left: ${depth * 0.9}rem` } : {};
+    const name = html("span", indent, it.label ?? code(it.pattern));
+    return [cells(name, it), ...outline(it.parts, depth + 1)];
+  });
   const content = problems.map((why) => remark(`Unavailable: ${why}`));
   if (total) {
     content.push(table(PREFIX_HEADINGS, [
-      ...rows.map((it) => cells(it.pattern ? code(it.pattern) : "The empty name", it)),
+      ...outline(rows, 0),
       ...(other ? [cells("Other prefixes", other)] : []),
       cells(html("b", {}, "All keys"), total),
-    ]), remark("Percentages are of bytes. Idle keys have not been read or written for an hour, "
-      + "or, under an adaptive policy, while a fifth of the cache was replaced. "
-      + "Saved is what compress-values saves now, and Savable what more it could."));
+    ]));
   } else if (age_ms !== null && !is_searching) {
     content.push(remark("There are no keys."));
   }
   show("prefixes", content);
+  show("notes", total ? ["Percentages are of bytes.", ...notes].map(remark) : []);
   const how = is_estimate ? "Estimated" : "Counted";
   const found = age_ms === null ? "" : `${how} ${age(age_ms / 1000)} ago`;
   show("grouped", [small(is_searching ? "Searching…" : found)]);
@@ -29,5 +33,5 @@ function showPrefixes({ age_ms, is_searching, is_estimate, rows, other, total, p
 
 function hidePrefixes(refusal) {
   show("prefixes", [remark(refusal)]);
-  show("grouped", []);
+  for (const id of ["grouped", "notes"]) show(id, []);
 }

@@ -22,7 +22,8 @@ const slotRow = ({ slots, slot_ranges: ranges }) =>
 function nodeLine(member) {
   const { name, role, state, memory_bytes: used, http_port: port } = member;
   return row(
-    html("span", {}, port ? pageLink(member) : name, role === "leader" ? " ★" : ""),
+    html("span", {}, port ? pageLink(member, name) : name, role === "leader" ? " ★" : "",
+      small(member.zone ? ` ${member.zone}` : "")),
     html("span", {}, small(used === null ? "" : `${bytes(used)} `),
       sign(STATES[state] ?? "warning", state.replace("_", " "))));
 }
@@ -33,10 +34,10 @@ function shardCard(shard, own) {
   const verdict = status ? sign(shard.health, isMember ? shard.health : shard.phase)
     : sign("critical", "no answer");
   const figures = status && html("dl", {},
-    fact("Requests/s", count(sumOf(status.members, "requests_per_second"))),
+    fact("Requests/s", count(status.requests_per_second)),
     fact("Keys", count(status.keys)),
     fact("Data", bytes(status.data_bytes)),
-    fact("Full", percent(fullPercent(status))));
+    fact("Full", percent(status.cache.full_percent)));
   const nodes = status ? status.members.map(nodeLine) : shard.addresses.map((it) => row(small(it)));
   return html("article", { class: `card shard ${status ? "" : "gone"}` },
     row(html("h3", {}, `Shard ${shard.name} `, small(shard.name === own ? "this node" : "")),
@@ -62,5 +63,7 @@ function showShards({ shard: own, shards = [], migrations = [] }) {
   document.getElementById("moving").hidden = !migrations.length;
   show("shards", shards.map((shard) => shardCard(shard, own)));
   show("migrations", migrations.map(migrationCard));
-  show("scope", own ? [html("span", {}, `From here on, only shard ${own}`)] : []);
+  for (const scope of document.querySelectorAll(".scope")) {
+    reconcile(scope, own ? [small(` of shard ${own}`)] : []);
+  }
 }

@@ -1,5 +1,6 @@
 //! The table of what fills the memory, by key prefix. It is estimated from a [`KeySample`].
 
+mod families;
 mod patterns;
 #[cfg(test)]
 mod tests;
@@ -7,18 +8,21 @@ mod tests;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use self::families::FAMILIES_MAX;
+pub(crate) use self::families::Family;
 use self::patterns::Name;
 use crate::engine::keyspace::key_sample::{Estimate, KeySample};
+use crate::engine::keyspace::skip_reason::SkipReason;
 
-/// Further prefixes are added up in [`PrefixTable::other`].
-const ROWS_MAX: usize = 20;
+/// Further prefixes are added up in [`PrefixTable::other`]. Many small ones may form a family.
+const ROWS_MAX: usize = 256;
 
 /// The share of all bytes that a prefix needs. The second applies if the first gives too many rows.
 const SHARES_MIN: [f64; 2] = [0.001, 0.01];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PrefixTable {
-    /// The largest first.
+    /// They do not overlap. The largest comes first.
     pub(crate) rows: Vec<Row>,
     pub(crate) other: Option<Totals>,
     /// Whether the figures come from a sample rather than from all keys.
@@ -38,12 +42,25 @@ pub(crate) struct Totals {
     pub(crate) keys: u64,
     pub(crate) bytes: u64,
     pub(crate) no_ttl_bytes: u64,
-    /// `None` if the policy does not record reads.
+    /// `None` if the last use of some keys is not recorded.
     pub(crate) idle_bytes: Option<u64>,
     /// What compression saves; `bytes` is what remains.
     pub(crate) saved_bytes: u64,
     /// What it would save of the plain values; `None` if it was tried on none of them.
     pub(crate) savable_bytes: Option<u64>,
+    /// The size of the keys that compression skips, for each of [`SkipReason::ALL`].
+    skipped_bytes: [u64; SkipReason::ALL.len()],
+}
+
+impl Row {
+    /// What to show in place of a pattern that does not speak for itself.
+    pub(crate) fn label(&self) -> Option<&'static str> {
+        match self.pattern.as_str() {
+            "" => Some("(empty name)"),
+            "*" => Some("* (names without a common prefix)"),
+            _ => None,
+        }
+    }
 }
 
 impl PrefixTable {
@@ -60,7 +77,7 @@ impl PrefixTable {
             let of_each =
                 by_database.iter().map(|(number, it)| rows_of(*number, it, share * bytes));
             rows = of_each.flatten().collect();
-            if rows.len() <= ROWS_MAX {
+            if rows.len() <= FAMILIES_MAX {
                 break;
             }
         }
@@ -116,6 +133,10 @@ fn scaled(estimate: &Estimate<'_>, bytes: u64) -> f64 {
     estimate.bytes * bytes as f64 / estimate.key.bytes as f64
 }
 
+fn skipped_part(reason: SkipReason) -> String {
+    format!("skipped_{}_bytes", reason.name())
+}
+
 impl Totals {
     fn of(estimates: &[&Estimate<'_>]) -> Self {
         let sum = |part: fn(&Estimate<'_>) -> Option<f64>| {
@@ -126,7 +147,19 @@ impl Totals {
         let gain = tried.saturating_sub(sum(|it| Some(it.compressed_len? as f64)));
         let savable = (compressible as f64 * gain as f64 / tried.max(1) as f64) as u64;
         let knows_idle = estimates.iter().all(|it| it.key.is_idle.is_some());
+        let mut skipped_bytes = [0; SkipReason::ALL.len()];
+        for (reason, it) in estimates.iter().filter_map(|it| Some((it.key.skip_reason?, it))) {
+            skipped_bytes[reason as usize] += it.bytes.round() as u64;
+        }
+        let in_vain = sum(|it| {
+            let len = it.key.compressible_bytes;
+            (it.compressed_len? as u64 >= len).then_some(len as f64)
+        });
+        let suitable = sum(|it| (it.key.compressible_bytes > 0).then_some(it.bytes));
+        skipped_bytes[SkipReason::Incompressible as usize] =
+            (suitable as f64 * in_vain as f64 / tried.max(1) as f64) as u64;
         Self {
+            skipped_bytes,
             keys: sum(|it| Some(it.keys)),
             bytes: sum(|it| Some(it.bytes)),
             no_ttl_bytes: sum(|it| (!it.key.has_ttl).then_some(it.bytes)),
@@ -147,7 +180,22 @@ impl Totals {
             // A small row without a tried value must not hide the gain of the others.
             savable_bytes: add(self.savable_bytes, other.savable_bytes)
                 .or(self.savable_bytes.or(other.savable_bytes).filter(|bytes| *bytes > 0)),
+            skipped_bytes: std::array::from_fn(|at| {
+                self.skipped_bytes[at].saturating_add(other.skipped_bytes[at])
+            }),
         }
+    }
+
+    /// The main reason, if compression skips most of the bytes.
+    pub(crate) fn skip_reason(self) -> Option<SkipReason> {
+        let skipped = self.skipped_bytes.into_iter().fold(0, u64::saturating_add);
+        let main = SkipReason::ALL.into_iter().max_by_key(|it| self.skipped_bytes[*it as usize]);
+        main.filter(|_| skipped > self.bytes.saturating_add(self.saved_bytes) / 2)
+    }
+
+    /// The further parts of INFO.
+    pub(crate) fn skipped_parts(self) -> impl Iterator<Item = (String, u64)> {
+        SkipReason::ALL.map(skipped_part).into_iter().zip(self.skipped_bytes).filter(|it| it.1 > 0)
     }
 
     /// The names are those of INFO and of the JSON.
@@ -162,7 +210,7 @@ impl Totals {
         ]
     }
 
-    /// The inverse of [`Self::parts`].
+    /// The inverse of [`Self::parts`] and [`Self::skipped_parts`].
     pub(crate) fn from_parts(part: impl Fn(&str) -> Option<u64>) -> Option<Self> {
         Some(Self {
             keys: part("keys")?,
@@ -171,6 +219,7 @@ impl Totals {
             idle_bytes: part("idle_bytes"),
             saved_bytes: part("saved_bytes")?,
             savable_bytes: part("savable_bytes"),
+            skipped_bytes: SkipReason::ALL.map(|it| part(&skipped_part(it)).unwrap_or(0)),
         })
     }
 }

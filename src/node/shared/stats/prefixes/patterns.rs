@@ -7,6 +7,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::base::printable::printable;
+
 /// Tokens of this many sampled names are no coincidence.
 const REPEATS_MIN: usize = 8;
 
@@ -29,7 +31,7 @@ pub(crate) struct Name<'a> {
     pub(crate) weight: f64,
 }
 
-/// For each pattern, the positions of its names. A pattern is printable ASCII without spaces or
+/// For each pattern, the positions of its names. A pattern is printable text without spaces or
 /// commas; `*` is its wildcard, and a backslash starts an escape.
 pub(crate) type Groups = BTreeMap<String, Vec<usize>>;
 
@@ -224,6 +226,5 @@ fn is_text(bytes: &[u8], is_cut: bool) -> bool {
 }
 
 fn escaped(bytes: &[u8]) -> String {
-    let text = bytes.escape_ascii().to_string();
-    text.replace('*', r"\*").replace(' ', r"\x20").replace(',', r"\x2c")
+    printable(bytes).replace('*', r"\*").replace(' ', r"\x20").replace(',', r"\x2c")
 }

@@ -55,7 +55,7 @@ fn ids_of_any_form_become_wildcards() {
         (&["token:%t"], &["token:*"]),
         (&["%b"], &["*"]),
         (&["img:%b", "\x01\x02%b", "\x03%b"], &[r"\x01\x02*", r"\x03*", "img:*"]),
-        (&["v2:%m", "v3:%m", "größe:%n"], &[r"gr\xc3\xb6\xc3\x9fe:*", "v2:*", "v3:*"]),
+        (&["v2:%m", "v3:%m", "größe:%n"], &["größe:*", "v2:*", "v3:*"]),
     ];
     for (templates, expected) in cases {
         for each in [50, 2000] {
@@ -145,10 +145,55 @@ fn rows_beyond_the_limit_are_added_up_also_across_shards() {
         check(&mut engine, &format!("DEBUG POPULATE 10 kind{letter}"), "+OK\r\n");
     }
     let one = table(&engine);
-    assert_eq!((one.rows.len(), one.other.unwrap().keys), (ROWS_MAX, 60));
+    let (families, other) = one.families();
+    assert_eq!((families.len(), other.unwrap().keys), (FAMILIES_MAX, 60));
     let two = PrefixTable::merged(&[&one, &PrefixTable::default(), &one]);
-    assert_eq!((two.rows.len(), two.rows[0].totals.keys), (ROWS_MAX, 20));
+    let (families, other) = two.families();
+    assert_eq!((families[0].row.totals.keys, other.unwrap().keys), (20, 120));
     assert_eq!(two.total().unwrap().keys, 520);
+}
+
+fn outline(families: &[Family]) -> String {
+    let one = |Family { row, parts }: &Family| {
+        let parts = if parts.is_empty() { String::new() } else { format!("({})", outline(parts)) };
+        format!("{}={}{parts}", row.pattern, row.totals.bytes)
+    };
+    Vec::from_iter(families.iter().map(one)).join(" ")
+}
+
+#[test]
+fn rows_with_a_common_start_form_a_family() {
+    for (rows, expected) in [
+        ("s:*=5 p:/a/*=4 p:/b/*=3 p:/*=1", "p:/*=8(p:/a/*=4 p:/b/*=3) s:*=5"),
+        ("app:s:*=5 app:p:a=4 app:p:b=3", "app:p:*=7(app:p:a=4 app:p:b=3) app:s:*=5"),
+        ("app:a=4 app:*=3", "app:a=4 app:*=3"),
+        ("{a:*}=3 {b:*}=2 *=1 =0", "{a:*}=3 {b:*}=2 *=1 =0"),
+        (r"a\'b=3 a\'c=2 é:=1 é:x=0", r"a\'b=3 a\'c=2 é:*=1(é:=1 é:x=0)"),
+    ] {
+        let row = |text: &str| {
+            let (pattern, bytes) = text.split_once('=').unwrap();
+            let totals = Totals { bytes: bytes.parse().unwrap(), ..Totals::default() };
+            Row { database: 0, pattern: pattern.to_owned(), totals }
+        };
+        let table = PrefixTable { rows: rows.split(' ').map(row).collect(), ..Default::default() };
+        assert_eq!(outline(&table.families().0), expected);
+    }
+}
+
+#[test]
+fn a_family_has_its_whole_size_however_many_parts_it_has() {
+    for sections in [3, 16, 60, 400] {
+        let (mut engine, random) = (engine(), &mut Random::new(3));
+        for _ in 0..sections {
+            let section = String::from_utf8(name("%w%w", random)).unwrap();
+            let command = format!("DEBUG POPULATE {} page:/{section}/id 200", 4800 / sections);
+            check(&mut engine, &command, "+OK\r\n");
+        }
+        let pages = engine.keyspace.memory() as u64;
+        check(&mut engine, "DEBUG POPULATE 2500 session 200", "+OK\r\n");
+        let first = &table(&engine).families().0[0].row;
+        assert_eq!((first.pattern.get(..6), first.totals.bytes), (Some("page:/"), pages));
+    }
 }
 
 #[test]
@@ -192,6 +237,27 @@ fn compression_is_estimated_only_for_values_that_it_would_take() {
     assert!((text.bytes / 2..text.bytes).contains(&text.savable_bytes.unwrap()), "{text:?}");
     assert_eq!(["noise:*", "kept:*"].map(|it| row(&table, 0, it).savable_bytes), [Some(0); 2]);
     assert_eq!(table.total().unwrap().savable_bytes, text.savable_bytes);
+    let reasons = ["text:*", "noise:*", "kept:*"].map(|it| row(&table, 0, it).skip_reason());
+    assert_eq!(reasons, [None, Some(SkipReason::Incompressible), Some(SkipReason::Type)]);
     let untried = PrefixTable::of(&sample(&engine), false).total().unwrap();
     assert_eq!((untried.saved_bytes, untried.savable_bytes), (0, None));
+}
+
+#[test]
+fn each_value_that_compression_skips_has_its_reason() {
+    let mut engine = engine();
+    let long = "x".repeat(300);
+    for command in [
+        "SET short v".to_owned(),
+        "HSET small field v".to_owned(),
+        format!("SET appended {long}"),
+        format!("APPEND appended {long}"),
+        format!("HSETEX expiring EX 100 FIELDS 1 field {long}"),
+    ] {
+        run_line(&mut engine, Protocol::Resp2, &command);
+    }
+    let table = table(&engine);
+    let reason = |key| row(&table, 0, key).skip_reason().map(SkipReason::name);
+    let expected = ["short", "short", "appended", "large"].map(Some);
+    assert_eq!(["short", "small", "appended", "expiring"].map(reason), expected);
 }

@@ -109,6 +109,7 @@ impl Keyspace {
     pub(crate) fn database_stats(&self, database: u8) -> DatabaseStats {
         DatabaseStats {
             bytes: self.memory_in(database),
+            unevictable_bytes: self.unevictable_bytes_in(database),
             limit: self.database_rules().limit(database),
             is_protected: self.database_rules().protects(database),
             is_full: self.is_database_full(database),
