@@ -172,7 +172,8 @@ fn every_test_that_the_table_of_failure_classes_names_exists() {
 
 /// Native code can break with a new C library, and its build script may need git or make. Before
 /// adding to this list, build on a current distribution that has only Rust and a C compiler.
-/// aws-lc-sys depends on the `cmake` crate, but runs CMake only for FIPS builds.
+/// aws-lc-sys depends on the `cmake` crate, but runs CMake only for FIPS builds. ring is not
+/// built: the lock file has it because of a feature of rustls-webpki that is off.
 #[test]
 fn only_known_packages_build_native_code() {
     let tools = ["cc", "cmake", "bindgen", "pkg-config"].map(|name| format!("\n \"{name}\","));
@@ -189,7 +190,11 @@ fn only_known_packages_build_native_code() {
             "lua-src",
             "mayfly",
             "mlua-sys",
+            "ring",
             "zstd-sys"
         ]
     );
+    let packages = include_str!("../../Cargo.lock").split("[[package]]");
+    let users = packages.filter(|package| package.contains("\n \"ring\","));
+    assert_eq!(Vec::from_iter(users.filter_map(|it| it.split('"').nth(1))), ["rustls-webpki"]);
 }

@@ -158,6 +158,4 @@ pub(super) fn unblock(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<
 }
 
 #[cfg(test)]
-mod scale_tests;
-#[cfg(test)]
 pub(crate) mod tests;

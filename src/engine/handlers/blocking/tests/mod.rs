@@ -1,6 +1,8 @@
 //! Tests of blocked clients: the order in which they are unblocked, their replies, and the other
 //! ways of unblocking.
 
+mod scale;
+
 use crate::base::limits::WAITING_BYTES_MAX;
 use crate::base::random::Random;
 use crate::engine::base::reply::{Protocol, Reply};

@@ -131,7 +131,8 @@ fn large_replies_shorten_the_chain() {
     let push = format!("RPUSH q {}", "x".repeat(600 << 10));
     (0..4).for_each(|_| _ = flat(&mut node.engine, &push));
     node.run("BLPOP q 0;");
-    assert_eq!(node.run("BLPOP q 0;BLPOP q 0;BLPOP q 0;"), 3);
+    node.send("BLPOP q 0;BLPOP q 0;BLPOP q 0;");
+    assert_eq!(node.submit().unwrap().steps[0].count, 1);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Tests that a write looks only at the blocked clients that it can serve, and misses none of them.
 
-use super::tests::{say, served};
+use super::{say, served};
 use crate::engine::Engine;
 use crate::engine::testing::{START_MS, advance, engine, flat};
 use crate::level::Level;
@@ -34,7 +34,8 @@ fn a_job_costs_the_same_however_many_workers_wait() {
             }
             examined(&mut engine, job)
         });
-        assert!(few == many && few.0 <= 3, "{worker}: {few:?}, {many:?}");
+        // The served client, and the first of two queues after the push and again after the pop.
+        assert!(few == many && few.0 <= 5, "{worker}: {few:?}, {many:?}");
         assert!(few.1.starts_with("3=*") && !few.1.contains(' '), "{worker}: {few:?}");
     }
 }

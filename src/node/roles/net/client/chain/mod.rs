@@ -56,3 +56,6 @@ impl Client {
         ran
     }
 }
+
+#[cfg(test)]
+mod tests;
