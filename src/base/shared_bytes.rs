@@ -9,12 +9,12 @@
 //! | Below 33 KiB | batch, archive, keyspace | keyspace |
 //! | 33 to 256 KiB | batch, archive | none |
 //! | The same, if it cannot be shared | batch, archive, keyspace | keyspace |
-//! | From 256 KiB, and round sizes ([attachments](crate::base::attachment)) | none | attachment |
+//! | From 256 KiB, and round sizes ([attachments](crate::base::attachment)) | none | none |
 //!
 //! Requests are parsed where the kernel has put them, and payloads are sent from the log. A long
 //! argument, and a frame of 32 KiB or more, is received directly into its buffer (`net::ring`), so
 //! only its start is copied out of the ring's buffer. A smaller frame is copied whole. Each node
-//! also reads the value once for the payload's checksum; an attachment's sender does so per peer.
+//! also reads the value once for the payload's checksum.
 //!
 //! The remaining copies have these reasons:
 //!

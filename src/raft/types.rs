@@ -70,10 +70,15 @@ impl Payload {
         SharedBytes::part(&self.buffer, self.start..self.start + self.len)
     }
 
-    /// Wraps a slice of `buffer` and computes its checksum. Panics if the slice is misaligned.
-    pub(crate) fn part(buffer: &Arc<AlignedVec>, start: usize, len: usize) -> Self {
+    /// Wraps a slice of `buffer`, and computes its checksum unless that is known. Panics if the
+    /// slice is misaligned.
+    pub(crate) fn part(
+        buffer: &Arc<AlignedVec>,
+        (start, len): (usize, usize),
+        checksum: Option<u32>,
+    ) -> Self {
         assert!(start.is_multiple_of(PAYLOAD_ALIGNMENT), "the part is aligned");
-        let checksum = libdeflater::crc32(&buffer[start..start + len]);
+        let checksum = checksum.unwrap_or_else(|| libdeflater::crc32(&buffer[start..start + len]));
         Self { buffer: Arc::clone(buffer), start, len, checksum, attached: None }
     }
 

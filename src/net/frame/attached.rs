@@ -1,8 +1,12 @@
 //! Messages that transfer attachments ahead of the entries that reference them.
 
+use rkyv::util::Align;
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::{Encoded, FrameError, Header, Payloads, WirePayload, encode, wire_payload};
+use super::{
+    Encoded, FrameError, HEADER_BYTES, Header, PREFIX_BYTES, Payloads, WirePayload, compact,
+    decode_header, encode, frame_bytes, padded, wire_payload,
+};
 use crate::base::attachment::AttachmentId;
 use crate::raft::types::Payload;
 
@@ -23,6 +27,46 @@ pub(super) enum WireAttachment {
     Piece { id: u128, len: u64, at: u64, payload: WirePayload },
     Held { ids: Vec<u128>, by: Vec<u64> },
     Lacking { ids: Vec<u128> },
+}
+
+/// What precedes the bytes of an [`AttachmentMessage::Piece`]. A receiver that reads it first can
+/// put them straight into the attachment's buffer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct PieceHead {
+    pub(crate) id: AttachmentId,
+    pub(crate) len: usize,
+    pub(crate) at: usize,
+    pub(crate) piece_len: usize,
+    pub(crate) checksum: u32,
+}
+
+impl PieceHead {
+    pub(crate) const BYTES: usize = PREFIX_BYTES + HEADER_BYTES;
+
+    /// Reads it from the start of a frame. `None` if that is incomplete, invalid or another kind.
+    #[inline]
+    pub(crate) fn peek(input: &[u8]) -> Option<Self> {
+        let head = input.first_chunk::<{ Self::BYTES }>()?;
+        if compact::is_compact(head.first_chunk()?) { None } else { Self::decode(&Align(*head)) }
+    }
+
+    fn decode(Align(head): &Align<[u8; Self::BYTES]>) -> Option<Self> {
+        let frame_bytes = frame_bytes(head.first_chunk()?).ok().filter(|it| *it > Self::BYTES)?;
+        let Ok((Header::Attachment(WireAttachment::Piece { id, len, at, payload }), Self::BYTES)) =
+            decode_header(head)
+        else {
+            return None;
+        };
+        let [len, at] = [len, at].map(|it| usize::try_from(it).ok());
+        let (piece_len, checksum) = (payload.len as usize, payload.checksum);
+        let head = Self { id: AttachmentId(id), len: len?, at: at?, piece_len, checksum };
+        Some(head).filter(|it| Self::BYTES + it.padded_len() == frame_bytes)
+    }
+
+    /// The rest of its frame.
+    pub(crate) fn padded_len(&self) -> usize {
+        padded(self.piece_len)
+    }
 }
 
 pub fn encode_attachment(message: AttachmentMessage) -> Encoded {

@@ -30,6 +30,7 @@ use crate::numbers::{Boot, ClusterId, Index, MemberId, Term};
 use crate::raft::message::{Body, Message};
 use crate::raft::types::{PAYLOAD_ALIGNMENT, Payload};
 
+pub(crate) use self::attached::PieceHead;
 use self::attached::WireAttachment;
 pub use self::attached::{AttachmentMessage, encode_attachment};
 pub(super) use self::compact::write_head;
@@ -427,11 +428,11 @@ pub(crate) fn decode_with(
     if payloads.next == frame.len() { Ok(decoded) } else { Err(FrameError::Payload) }
 }
 
-fn decode_archived(payloads: &mut Payloads<'_>) -> Result<Frame, FrameError> {
-    let frame = payloads.frame;
+/// Returns the header at the start of a frame, and the position of the first payload.
+fn decode_header(frame: &[u8]) -> Result<(Header, usize), FrameError> {
     let word = |at: usize| u32::from_le_bytes(frame[at..at + 4].try_into().expect("4 bytes"));
     let (header_len, checksum, level) = (word(4) as usize, word(16), word(LEVEL_AT));
-    let archive = &frame[PREFIX_BYTES..PREFIX_BYTES + header_len];
+    let archive = frame.get(PREFIX_BYTES..PREFIX_BYTES + header_len).ok_or(FrameError::Archive)?;
     if libdeflater::crc32(archive) != checksum {
         return Err(FrameError::Checksum);
     }
@@ -442,8 +443,14 @@ fn decode_archived(payloads: &mut Payloads<'_>) -> Result<Frame, FrameError> {
     if level != 0 && !matches!(header, Header::Hello(_)) {
         return Err(FrameError::Level);
     }
-    payloads.next = PREFIX_BYTES + padded(header_len);
-    Ok(match header {
+    Ok((header, PREFIX_BYTES + padded(header_len)))
+}
+
+fn decode_archived(payloads: &mut Payloads<'_>) -> Result<Frame, FrameError> {
+    let (frame, header) = (payloads.frame, decode_header(payloads.frame)?);
+    let level = u32::from_le_bytes(frame[LEVEL_AT..PREFIX_BYTES].try_into().expect("4 bytes"));
+    payloads.next = header.1;
+    Ok(match header.0 {
         Header::Hello(hello) => Frame::Hello(hello, Level::from_hello(level)),
         Header::Challenge(nonce) => Frame::Challenge(nonce),
         Header::PasswordChallenge(nonce) => Frame::PasswordChallenge(nonce),
@@ -587,6 +594,11 @@ impl FrameReader {
         }
         self.wanted = None;
         Ok(Some(std::mem::take(&mut self.buffer)))
+    }
+
+    /// Whether no part of the next frame has been read.
+    pub(crate) fn is_between_frames(&self) -> bool {
+        self.wanted.is_none() && self.buffer.is_empty()
     }
 
     /// The partial frame and the number of bytes that it lacks, once its length is known. The

@@ -11,6 +11,9 @@
 //! 4. A member may have discarded an attachment in the meantime. It then reports it as missing and
 //!    drops the message, which Raft retransmits.
 //!
+//! The sender computes a piece's checksum once for all members. A member receives the piece into
+//! the attachment's own buffer, unless its head arrives in two parts.
+//!
 //! A member keeps unreferenced attachments for [`ATTACHMENT_KEPT_MS`] after their sender's last
 //! piece, up to [`ATTACHMENTS_KEPT_BYTES`] in total if it has the memory. After that, an attachment
 //! is available only while the log, a value or a reply holds it.
@@ -20,7 +23,9 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Weak};
 
 use rkyv::util::AlignedVec;
+use smallvec::SmallVec;
 
+use super::link::{DIRECT_FRAME_BYTES_MIN, FRAME_AHEAD_BYTES};
 use super::member::Peer;
 use super::{LinkEvent, Links, send};
 use crate::base::attachment::{Attachment, AttachmentId};
@@ -28,7 +33,7 @@ use crate::base::limits::{
     ATTACHMENT_KEPT_MS, ATTACHMENT_PIECE_BYTES, ATTACHMENT_QUEUE_BYTES, ATTACHMENTS_KEPT_BYTES,
     FRAME_BYTES_MAX,
 };
-use crate::net::frame::{AttachmentMessage, FrameError, encode_attachment};
+use crate::net::frame::{AttachmentMessage, FrameError, PieceHead, encode_attachment};
 use crate::net::ring::{Connection, Ring};
 use crate::numbers::{MemberId, Millis, Stream};
 use crate::raft::message::{Body, Message};
@@ -64,6 +69,8 @@ struct Known {
     is_named: Cell<bool>,
     from: MemberId,
     since_ms: Millis,
+    /// Those of the first pieces, once they have been sent.
+    checksums: SmallVec<[u32; 4]>,
 }
 
 /// An attachment that is being received.
@@ -98,13 +105,25 @@ pub(super) struct PeerAttachments {
     moved_awake_ms: Millis,
     /// When the peer last sent us a piece.
     sent_piece_ms: Millis,
+    /// The piece that the peer is sending us, and how much of its frame is read after the head.
+    incoming: Option<(PieceHead, usize)>,
 }
 
 impl PeerAttachments {
     /// Handles a closed link: everything in flight is lost.
     pub(super) fn interrupt(&mut self) {
         self.queue.clear();
+        self.abandon_piece();
         self.has.retain(|_, is_confirmed| *is_confirmed);
+    }
+
+    pub(super) fn is_inside_piece(&self) -> bool {
+        self.incoming.is_some()
+    }
+
+    /// Handles a new link, which does not continue the last one's frame.
+    pub(super) fn abandon_piece(&mut self) {
+        self.incoming = None;
     }
 
     /// How many attachments are yet to be sent.
@@ -154,15 +173,37 @@ impl AttachmentStore {
             is_named: Cell::new(true),
             from,
             since_ms,
+            checksums: SmallVec::new(),
         });
     }
 
     fn keep(&mut self, id: AttachmentId, buffer: Arc<AlignedVec>, from: MemberId, now_ms: Millis) {
         let (weak, is_named) = (Arc::downgrade(&buffer), Cell::new(false));
-        let known = Known { kept: Some(buffer), buffer: weak, is_named, from, since_ms: now_ms };
+        let (kept, checksums) = (Some(buffer), SmallVec::new());
+        let known = Known { kept, buffer: weak, is_named, from, since_ms: now_ms, checksums };
         self.known.insert(id, known);
         self.newest.retain(|other| *other != id);
         self.newest.push_back(id);
+    }
+
+    /// Sends the piece that starts at `at` and returns the offset of the next one.
+    fn send_piece(&mut self, ring: &mut Ring, to: Connection, of: &Attachment, at: usize) -> usize {
+        let (Attachment { id, buffer }, number) = (of, at / ATTACHMENT_PIECE_BYTES);
+        let len = ATTACHMENT_PIECE_BYTES.min(buffer.len() - at);
+        let checksums = self.known.get_mut(id).map(|it| &mut it.checksums);
+        let checksum = checksums.as_ref().and_then(|it| it.get(number).copied());
+        let bytes = Payload::part(buffer, (at, len), checksum);
+        if let Some(checksums) = checksums.filter(|it| it.len() == number) {
+            checksums.push(bytes.checksum());
+        }
+        let piece = AttachmentMessage::Piece { id: *id, len: buffer.len(), at, bytes };
+        send(ring, to, encode_attachment(piece));
+        at + len
+    }
+
+    /// The buffer of an attachment that is being received, unless it has been discarded.
+    fn arriving(&mut self, id: AttachmentId, from: MemberId) -> Option<&mut AlignedVec> {
+        self.arriving.iter_mut().find(|it| (it.id, it.from) == (id, from)).map(|it| &mut it.buffer)
     }
 
     fn bytes_max(&self) -> usize {
@@ -193,29 +234,6 @@ impl AttachmentStore {
             }
         }
     }
-}
-
-impl Peer {
-    /// Queues the entire remainder of an attachment on the connection.
-    fn send_remainder(&mut self, ring: &mut Ring, connection: Connection, attachment: &Attachment) {
-        let queue = &mut self.attachments.queue;
-        let position = queue.iter().position(|(it, _)| it.id == attachment.id);
-        let mut sent = position.and_then(|it| queue.remove(it)).map_or(0, |(_, sent)| sent);
-        while sent < attachment.buffer.len() {
-            sent = send_piece(ring, connection, attachment, sent);
-        }
-        self.attachments.has.insert(attachment.id, false);
-    }
-}
-
-/// Sends the piece that starts at `at` and returns the offset of the next one.
-fn send_piece(ring: &mut Ring, to: Connection, attachment: &Attachment, at: usize) -> usize {
-    let Attachment { id, buffer } = attachment;
-    let len = ATTACHMENT_PIECE_BYTES.min(buffer.len() - at);
-    let bytes = Payload::part(buffer, at, len);
-    let piece = AttachmentMessage::Piece { id: *id, len: buffer.len(), at, bytes };
-    send(ring, to, encode_attachment(piece));
-    at + len
 }
 
 impl Links {
@@ -277,7 +295,7 @@ impl Links {
             while ring.queued_bytes(connection) < ATTACHMENT_QUEUE_BYTES
                 && let Some((attachment, sent)) = queue.front_mut()
             {
-                *sent = send_piece(ring, connection, attachment, *sent);
+                *sent = self.store.send_piece(ring, connection, attachment, *sent);
                 *moved_awake_ms = self.awake_ms;
                 if *sent == attachment.buffer.len() {
                     has.insert(attachment.id, false);
@@ -365,7 +383,13 @@ impl Links {
             if !peer.attachments.has.contains_key(&attachment.id) {
                 // The peer may later reference it in a message to this node.
                 self.store.note(attachment, self.identity.member, self.now_ms);
-                peer.send_remainder(ring, to, attachment);
+                let queue = &mut peer.attachments.queue;
+                let position = queue.iter().position(|(it, _)| it.id == attachment.id);
+                let mut sent = position.and_then(|it| queue.remove(it)).map_or(0, |(_, sent)| sent);
+                while sent < attachment.buffer.len() {
+                    sent = self.store.send_piece(ring, to, attachment, sent);
+                }
+                peer.attachments.has.insert(attachment.id, false);
             }
         }
     }
@@ -379,11 +403,13 @@ impl Links {
     ) -> Result<(), FrameError> {
         match message {
             AttachmentMessage::Piece { id, len, at, bytes } => {
-                if len > FRAME_BYTES_MAX || at.checked_add(bytes.len()).is_none_or(|end| end > len)
-                {
-                    return Err(FrameError::Payload);
+                let (piece_len, checksum) = (bytes.len(), bytes.checksum());
+                let head = PieceHead { id, len, at, piece_len, checksum };
+                self.begin_piece(ring, position, head)?;
+                if let Some(buffer) = self.store.arriving(id, self.peers[position].id) {
+                    buffer.extend_from_slice(bytes.as_slice());
                 }
-                self.on_piece(ring, position, (id, len, at), bytes.as_slice());
+                self.end_piece(ring, position, head)?;
             }
             AttachmentMessage::Held { ids, by } => {
                 self.peers[position].attachments.moved_awake_ms = self.awake_ms;
@@ -402,17 +428,76 @@ impl Links {
         Ok(())
     }
 
-    fn on_piece(
+    /// Consumes the bytes that belong to a piece, or to the whole head of one. Returns false if
+    /// there are none. Precondition: the consensus link is open, and has no partial frame.
+    #[inline]
+    pub(super) fn read_piece(
         &mut self,
         ring: &mut Ring,
         position: usize,
-        (id, len, at): (AttachmentId, usize, usize),
-        bytes: &[u8],
-    ) {
-        let (now_ms, peer) = (self.now_ms, &self.peers[position]);
+        bytes: &mut &[u8],
+    ) -> Result<bool, FrameError> {
+        let peer = &mut self.peers[position];
+        let Some((head, read)) = peer.attachments.incoming else {
+            let Some(head) = PieceHead::peek(bytes) else { return Ok(false) };
+            (peer.attachments.incoming, *bytes) = (Some((head, 0)), &bytes[PieceHead::BYTES..]);
+            return self.begin_piece(ring, position, head).map(|()| true);
+        };
+        let (own, rest) = bytes.split_at(bytes.len().min(head.padded_len() - read));
+        if let Some(buffer) = self.store.arriving(head.id, peer.id) {
+            buffer.extend_from_slice(&own[..own.len().min(head.piece_len.saturating_sub(read))]);
+        }
+        *bytes = rest;
+        self.advance_piece(ring, position, (head, read + own.len())).map(|()| true)
+    }
+
+    /// Receives the rest of a large piece directly into its attachment.
+    pub(super) fn receive_rest_of_piece(
+        &mut self,
+        ring: &mut Ring,
+        position: usize,
+        connection: Connection,
+    ) -> Result<(), FrameError> {
+        let peer = &self.peers[position];
+        let Some((head, read)) = peer.attachments.incoming else { return Ok(()) };
+        match self.store.arriving(head.id, peer.id) {
+            Some(buffer) if head.piece_len >= DIRECT_FRAME_BYTES_MIN && read < head.piece_len => {
+                let missing = head.piece_len - read;
+                let received = ring.receive_into(connection, buffer, missing, FRAME_AHEAD_BYTES);
+                self.advance_piece(ring, position, (head, read + received))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn advance_piece(
+        &mut self,
+        ring: &mut Ring,
+        position: usize,
+        (head, read): (PieceHead, usize),
+    ) -> Result<(), FrameError> {
+        let peer = &mut self.peers[position];
+        if read < head.padded_len() {
+            peer.attachments.incoming = Some((head, read));
+            return Ok(());
+        }
+        peer.attachments.incoming = None;
+        peer.received_bytes += (PieceHead::BYTES + read) as u64;
+        self.end_piece(ring, position, head)
+    }
+
+    /// Afterwards, the attachment either ends where the piece starts, or has been discarded.
+    fn begin_piece(
+        &mut self,
+        ring: &mut Ring,
+        position: usize,
+        PieceHead { id, len, at, piece_len, .. }: PieceHead,
+    ) -> Result<(), FrameError> {
+        if len > FRAME_BYTES_MAX || at.checked_add(piece_len).is_none_or(|end| end > len) {
+            return Err(FrameError::Payload);
+        }
+        let (peer, store) = (&self.peers[position], &mut self.store);
         let (from, over) = (peer.id, peer.consensus.open());
-        self.peers[position].attachments.sent_piece_ms = now_ms;
-        let store = &mut self.store;
         if at == 0 {
             store.arriving.retain(|it| (it.id, it.from) != (id, from));
             store.make_room(len);
@@ -420,21 +505,39 @@ impl Links {
             let buffer = AlignedVec::with_capacity(len);
             store.arriving.push(Arriving { id, from, over, buffer, len });
         }
-        let found = store.arriving.iter().position(|it| (it.id, it.from) == (id, from));
-        let Some(found) = found else { return };
-        let arriving = &mut store.arriving[found];
-        if arriving.buffer.len() != at || arriving.len != len {
+        let has_gap = |it: &Arriving| {
+            (it.id, it.from) == (id, from) && (it.buffer.len(), it.len) != (at, len)
+        };
+        if let Some(found) = store.arriving.iter().position(has_gap) {
             store.arriving.remove(found);
-            return self.report_missing(ring, position, vec![id]);
+            self.report_missing(ring, position, vec![id]);
         }
-        arriving.buffer.extend_from_slice(bytes);
-        if arriving.buffer.len() == len {
+        Ok(())
+    }
+
+    fn end_piece(
+        &mut self,
+        ring: &mut Ring,
+        position: usize,
+        PieceHead { id, len, at, checksum, .. }: PieceHead,
+    ) -> Result<(), FrameError> {
+        let (peer, store) = (&mut self.peers[position], &mut self.store);
+        peer.attachments.sent_piece_ms = self.now_ms;
+        let found = store.arriving.iter().position(|it| (it.id, it.from) == (id, peer.id));
+        let Some(found) = found else { return Ok(()) };
+        let buffer = &store.arriving[found].buffer;
+        if libdeflater::crc32(&buffer[at..]) != checksum {
+            store.arriving.remove(found);
+            return Err(FrameError::Payload);
+        }
+        if buffer.len() == len {
             let whole = store.arriving.remove(found);
-            store.keep(id, Arc::new(whole.buffer), from, now_ms);
-            self.peers[position].attachments.has.insert(id, true);
+            store.keep(id, Arc::new(whole.buffer), peer.id, self.now_ms);
+            peer.attachments.has.insert(id, true);
             let by = vec![self.identity.member.0];
             self.answer_attachment(ring, position, AttachmentMessage::Held { ids: vec![id], by });
         }
+        Ok(())
     }
 
     /// Notifies a peer that its message referenced attachments that this node does not have.

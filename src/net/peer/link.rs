@@ -14,11 +14,11 @@ use crate::numbers::Millis;
 
 /// Frames of at least this size are received directly. Copying a smaller one costs less than a
 /// system call.
-const DIRECT_FRAME_BYTES_MIN: usize = 32 << 10;
+pub(super) const DIRECT_FRAME_BYTES_MIN: usize = 32 << 10;
 
 /// What a direct receive reads after its frame: a few small frames, and the start of the next large
 /// one.
-const FRAME_AHEAD_BYTES: usize = 2 << 10;
+pub(super) const FRAME_AHEAD_BYTES: usize = 2 << 10;
 
 pub(super) struct Link {
     pub(super) purpose: Purpose,
@@ -284,6 +284,11 @@ impl Link {
     /// Delays the next attempt until at least `dial_at_ms`.
     pub(super) fn postpone(&mut self, dial_at_ms: Millis) {
         self.dial_at_ms = self.dial_at_ms.max(dial_at_ms);
+    }
+
+    /// Whether the link is open, and its next byte starts a frame.
+    pub(super) fn is_between_frames(&self) -> bool {
+        matches!(&self.state, State::Open { reader, .. } if reader.is_between_frames())
     }
 
     /// Receives the rest of a large frame directly into its buffer. Returns the frame if that

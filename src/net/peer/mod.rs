@@ -487,13 +487,23 @@ impl Links {
                     link.carried(self.now_ms);
                     link.heard(self.awake_ms);
                     link.extend_user_timeout(ring, false);
-                    let Some(frame) = link.read(&mut bytes)? else { continue };
-                    self.on_frame(ring, position, purpose, frame)?;
+                    if purpose == Purpose::Consensus
+                        && link.is_between_frames()
+                        && self.read_piece(ring, position, &mut bytes)?
+                    {
+                        continue;
+                    }
+                    if let Some(frame) = self.peers[position].link_mut(purpose).read(&mut bytes)? {
+                        self.on_frame(ring, position, purpose, frame)?;
+                    }
                 }
                 None => self.greet(ring, connection, &mut bytes)?,
             }
         }
         let Some((position, purpose)) = self.find(connection) else { return Ok(()) };
+        if purpose == Purpose::Consensus && self.peers[position].attachments.is_inside_piece() {
+            return Ok(self.receive_rest_of_piece(ring, position, connection)?);
+        }
         let frame = self.peers[position].link_mut(purpose).receive_rest(ring)?;
         frame.map_or(Ok(()), |frame| self.on_frame(ring, position, purpose, frame))
     }
@@ -505,6 +515,7 @@ impl Links {
         match purpose {
             Purpose::Consensus => {
                 log::info!("link to member {id} at {address} is up");
+                peer.attachments.abandon_piece();
                 peer.connections += 1;
                 peer.connected_at_ms = Some(self.now_ms);
                 self.events.push_back(LinkEvent::Up(id));

@@ -8,6 +8,7 @@ use crate::base::attachment::{Attachment, AttachmentId};
 use crate::base::limits::ATTACHMENT_KEPT_MS;
 use crate::engine::command::batch::Batch;
 use crate::engine::command::lookup;
+use crate::net::frame::{AttachmentMessage, PieceHead, encode_attachment};
 use crate::numbers::Seq;
 
 /// More than a socket buffer holds.
@@ -85,6 +86,62 @@ fn a_missing_attachment_is_sent_with_the_message() {
     pair.dialler.send(&mut pair.ring, naming(&long));
     pair.run(|pair| pair.attached().len() == 1);
     assert_eq!(pair.acceptor.counters.bad_frames, 0);
+}
+
+/// The frames of an attachment in two pieces, the second of which needs padding.
+fn pieces_of(attachment: &Attachment) -> Vec<u8> {
+    let (Attachment { id, buffer }, mut stream) = (attachment, Vec::new());
+    for (at, len) in [(0, 320), (320, buffer.len() - 320)] {
+        let bytes = Payload::part(buffer, (at, len), None);
+        let piece = AttachmentMessage::Piece { id: *id, len: buffer.len(), at, bytes };
+        let frame = encode_attachment(piece);
+        let end = stream.len() + frame.bytes();
+        stream.extend([&frame.head, frame.payloads[0].as_slice()].concat());
+        stream.resize(end, 0);
+    }
+    stream
+}
+
+impl Pair {
+    fn deliver(&mut self, bytes: &[u8]) {
+        let (connection, now_ms) = (self.accepted[0], self.now_ms());
+        self.acceptor.on_received(&mut self.ring, connection, bytes, now_ms);
+    }
+}
+
+#[test]
+fn pieces_arrive_whole_wherever_the_input_is_cut() {
+    let mut pair = Pair::up();
+    for step in 1..800 {
+        let sent = attachment(step as u128, 421);
+        pieces_of(&sent).chunks(step).for_each(|bytes| pair.deliver(bytes));
+        assert_eq!(pair.acceptor.store.find(sent.id).unwrap()[..], sent.buffer[..], "{step}");
+    }
+    assert_eq!(pair.acceptor.counters.bad_frames, 0);
+}
+
+#[test]
+fn a_damaged_piece_closes_the_link_and_is_not_kept() {
+    for at in [40, PieceHead::BYTES, 2 * PieceHead::BYTES + 420] {
+        let (mut pair, sent) = (Pair::up(), attachment(5, 421));
+        let mut stream = pieces_of(&sent);
+        stream[at] ^= 1;
+        pair.deliver(&stream);
+        assert!(pair.acceptor.store.is_empty(), "{at}");
+        assert_eq!(pair.acceptor.counters.bad_frames, 1, "{at}");
+    }
+}
+
+#[test]
+fn the_rest_of_a_discarded_piece_is_skipped() {
+    let (mut pair, first, second) = (Pair::up(), attachment(5, 421), attachment(6, 421));
+    let stream = [pieces_of(&first), pieces_of(&second)].concat();
+    pair.deliver(&stream[..200]);
+    assert!(!pair.acceptor.store.is_empty());
+    pair.acceptor.store = AttachmentStore::default();
+    pair.deliver(&stream[200..]);
+    assert!(pair.acceptor.store.find(first.id).is_none());
+    assert_eq!(pair.acceptor.store.find(second.id).unwrap()[..], second.buffer[..]);
 }
 
 #[test]
