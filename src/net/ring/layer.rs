@@ -28,7 +28,11 @@ const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
 /// Maximum plaintext bytes per send, which take about 100 µs to encrypt.
 pub(super) const SEAL_BYTES_MAX: usize = 256 * 1024;
 
-/// An estimate of a session's keys and its buffer for an incomplete record.
+/// The most plaintext in a TLS record, and the most that its header, nonce and tag add.
+const RECORD_BYTES: usize = 16 * 1024;
+const RECORD_OVERHEAD_BYTES: usize = 29;
+
+/// An estimate of a session's keys, which are in C's heap, and its buffer for an incomplete record.
 const SESSION_BYTES: usize = 16 * 1024;
 
 /// Reading from a connection pauses while this many bytes are waiting for a handshake step.
@@ -126,6 +130,9 @@ impl Tls {
                 }
                 if !pieces.is_empty() {
                     session.seal(&pieces);
+                    // Growing with each record would copy the earlier ones again.
+                    let records = self.sealed_bytes.div_ceil(RECORD_BYTES);
+                    self.records.reserve(self.sealed_bytes + records * RECORD_OVERHEAD_BYTES);
                 } else if matches!(stage, Stage::Draining) {
                     session.close();
                     self.is_closed = true;
