@@ -9,6 +9,7 @@ use crate::wait::{self, LONG};
 on_both_layouts!(
     an_id_reaches_its_client_from_any_node,
     clients_are_listed_in_the_order_in_which_they_connected,
+    concurrent_lists_each_get_their_own_clients_once,
     invalidations_reach_a_target_on_another_node,
     subscribers_are_counted_on_all_nodes_once_confirmed,
     messages_never_precede_the_confirmation_of_their_subscription,
@@ -76,6 +77,26 @@ fn an_id_reaches_its_client_from_any_node(layout: Layout) {
     let lines = ["KILL", "LIST"].map(|it| format!("CLIENT {it} ID {id}"));
     assert_eq!(admin.pipeline(&lines).unwrap(), [1.into(), Value::bulk("")]);
     clients[3..].iter_mut().for_each(|client| assert_eq!(client.call("PING").text(), "PONG"));
+}
+
+/// Equal lists share their requests to the other nodes, and different ones must not.
+fn concurrent_lists_each_get_their_own_clients_once(layout: Layout) {
+    let cluster = start(layout, "");
+    let (_clients, ids): (Vec<_>, Vec<_>) = (0..3).map(|it| with_id(&cluster, it)).unzip();
+    let mut admins: Vec<_> = (0..30).map(|it| (cluster.client(0), &ids[it % 3..])).collect();
+    for _ in 0..5 {
+        for (admin, ids) in &mut admins {
+            admin.send_command(&format!("CLIENT LIST ID {}", ids.join(" ")));
+        }
+        for (admin, ids) in &mut admins {
+            let list = admin.receive().unwrap().text();
+            let shown: Vec<_> = list.lines().filter_map(|it| it.split(['=', ' ']).nth(1)).collect();
+            assert!(
+                shown.len() == ids.len() && ids.iter().all(|id| shown.contains(&&**id)),
+                "{list}"
+            );
+        }
+    }
 }
 
 fn clients_are_listed_in_the_order_in_which_they_connected(layout: Layout) {

@@ -448,7 +448,7 @@ impl NetRole {
             }
             Some(NodeMessage::Response { id, response, nets }) => {
                 nets.into_iter().for_each(|it| self.confirmations.on_response(from, id, it, env));
-                self.surveys.on_response((from, id), response, nets);
+                self.surveys.on_response((from, id), &response, nets);
             }
             Some(NodeMessage::Invalidate { tracker, target, keys })
                 if target.stream == env.stream =>

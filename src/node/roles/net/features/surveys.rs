@@ -2,7 +2,8 @@
 //! the survey to all net roles of its node, and through the log to those of other nodes.
 //!
 //! The responses of other nodes go through the log too, and can be large. Each net role therefore
-//! has one cluster-wide survey in flight at most.
+//! has one cluster-wide survey in flight at most. Equal CLIENT LISTs that are queued behind it
+//! share the next one.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -27,6 +28,9 @@ use super::node_messages;
 /// A survey that finds nothing. A response shows that its node has applied the earlier entries.
 pub(super) const RECEIPT: Survey = Survey::Find { id: 0 };
 
+/// The most clients that share a survey. Each of them gets a copy of the responses.
+const SHARERS_MAX: usize = 8;
+
 /// The surveys that this role has started, oldest first. Each suspends a client.
 #[derive(Default)]
 pub(crate) struct Surveys {
@@ -37,6 +41,8 @@ pub(crate) struct Surveys {
 /// A survey, and the responses to it so far.
 pub(crate) struct PendingSurvey {
     id: SurveyId,
+    /// The id under which the other members respond: its own, or that of the survey that it shares.
+    sent_id: SurveyId,
     /// The client that asked.
     pub(crate) connection: Connection,
     pub(crate) survey: Arc<Survey>,
@@ -70,6 +76,7 @@ impl Surveys {
         }
         self.pending.push(PendingSurvey {
             id,
+            sent_id: id,
             connection,
             survey,
             findings: Findings::default(),
@@ -97,16 +104,17 @@ impl Surveys {
     pub(crate) fn on_response(
         &mut self,
         (member, id): (MemberId, SurveyId),
-        response: Response,
+        response: &Response,
         nets: Option<Stream>,
     ) {
-        let Some(pending) = self.pending.iter_mut().find(|it| it.id == id) else { return };
-        let Some(at) = pending.awaited.iter().position(|it| it.0 == member) else { return };
-        pending.findings.add(Some(member), response);
-        if let Some(nets) = nets {
-            pending.awaited[at].1 += 1;
-            if pending.awaited[at].1 >= nets {
-                pending.awaited.swap_remove(at);
+        for pending in self.pending.iter_mut().filter(|it| it.sent_id == id) {
+            let Some(at) = pending.awaited.iter().position(|it| it.0 == member) else { continue };
+            pending.findings.add(Some(member), response.clone());
+            if let Some(nets) = nets {
+                pending.awaited[at].1 += 1;
+                if pending.awaited[at].1 >= nets {
+                    pending.awaited.swap_remove(at);
+                }
             }
         }
     }
@@ -116,12 +124,15 @@ impl Surveys {
     pub(crate) fn advance(&mut self, pass: &mut Pass, env: &Env) -> Vec<PendingSurvey> {
         let is_late = |pending: &PendingSurvey| env.now.monotonic_ms >= pending.deadline_ms;
         let mut is_busy = false;
-        for pending in &mut self.pending {
+        let mut rest = &mut self.pending[..];
+        while let [pending, later @ ..] = rest {
             if is_late(pending) {
                 pending.stop_waiting(env);
             } else if pending.is_queued && !is_busy {
                 pending.send(pass, env);
+                pending.share_with(later);
             }
+            rest = later;
             if !pending.awaited.is_empty() {
                 let expected = pending.respondents(env);
                 pending.awaited.retain(|(id, _)| expected.contains(id));
@@ -152,6 +163,18 @@ impl PendingSurvey {
             self.awaited = respondents.into_iter().map(|id| (id, 0)).collect();
         } else {
             self.findings.missing = respondents;
+        }
+    }
+
+    /// Precondition: it has just been sent, so its responses are recent enough for `later`.
+    fn share_with(&self, later: &mut [Self]) {
+        if !matches!(*self.survey, Survey::List(_)) || self.awaited.is_empty() {
+            return;
+        }
+        let equal = later.iter_mut().filter(|it| it.is_queued && it.survey == self.survey);
+        for other in equal.take(SHARERS_MAX - 1) {
+            (other.is_queued, other.sent_id) = (false, self.id);
+            other.awaited.clone_from(&self.awaited);
         }
     }
 
