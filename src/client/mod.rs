@@ -35,13 +35,24 @@ pub(crate) const PLAIN_RESERVE_REQUEST: &[u8] = b"*0\r\n*0\r\n";
 
 /// Encodes a request.
 pub fn encode(args: &[&[u8]]) -> Vec<u8> {
-    let mut request = format!("*{}\r\n", args.len()).into_bytes();
-    for arg in args {
-        request.extend_from_slice(format!("${}\r\n", arg.len()).as_bytes());
-        request.extend_from_slice(arg);
-        request.extend_from_slice(b"\r\n");
-    }
+    let mut request = Vec::with_capacity(args.iter().map(|arg| arg.len() + 16).sum());
+    append_encoded(args, &mut request);
     request
+}
+
+/// Adds a request to a pipeline.
+pub(crate) fn append_encoded(args: &[impl AsRef<[u8]>], pipeline: &mut Vec<u8>) {
+    let header = |pipeline: &mut Vec<u8>, kind: u8, len: usize| {
+        pipeline.push(kind);
+        pipeline.extend_from_slice(itoa::Buffer::new().format(len).as_bytes());
+        pipeline.extend_from_slice(b"\r\n");
+    };
+    header(pipeline, b'*', args.len());
+    for arg in args.iter().map(AsRef::as_ref) {
+        header(pipeline, b'$', arg.len());
+        pipeline.extend_from_slice(arg);
+        pipeline.extend_from_slice(b"\r\n");
+    }
 }
 
 pub struct Client {
@@ -50,6 +61,16 @@ pub struct Client {
     asks_for_reserve: bool,
     /// The database that [`Client::pipeline`] has selected.
     database: u64,
+    in_flight: Option<InFlight>,
+}
+
+/// A pipeline whose replies have not been read.
+struct InFlight {
+    count: usize,
+    /// The reply to SELECT, if the pipeline was not sent because of it.
+    refusal: Option<Reply>,
+    /// The timeout that applies again afterwards.
+    timeout: Duration,
 }
 
 /// The kinds of replies that this client understands.
@@ -90,12 +111,13 @@ impl Client {
         stream.set_write_timeout(Some(timeout))?;
         stream.set_nodelay(true)?;
         let stream = BufReader::new(Stream::open(stream, dialler, host)?);
-        Ok(Self { stream, asks_for_reserve: false, database: 0 })
+        Ok(Self { stream, asks_for_reserve: false, database: 0, in_flight: None })
     }
 
     /// Uses a socket that is already connected, without TLS.
     pub(crate) fn over(socket: TcpStream) -> Self {
-        Self { stream: BufReader::new(Stream::Plain(socket)), asks_for_reserve: false, database: 0 }
+        let stream = BufReader::new(Stream::Plain(socket));
+        Self { stream, asks_for_reserve: false, database: 0, in_flight: None }
     }
 
     /// The rest of the input, for a reply that is not RESP.
@@ -148,6 +170,9 @@ impl Client {
 
     /// Sends a pipeline of requests that were built with [`encode`].
     pub fn send_encoded(&mut self, requests: &[u8]) -> Result<(), ClientError> {
+        if self.in_flight.is_some() {
+            return Err(io::Error::other("the connection is busy with a pipeline").into());
+        }
         match std::mem::take(&mut self.asks_for_reserve) {
             true => self.stream.get_mut().write_all(&[RESERVE_REQUEST, requests].concat())?,
             false => self.stream.get_mut().write_all(requests)?,
@@ -172,16 +197,39 @@ impl Client {
         database: u64,
         requests: &[Vec<u8>],
     ) -> Result<Vec<Reply>, ClientError> {
+        self.begin_pipeline(database, &requests.concat(), requests.len())?;
+        self.end_pipeline()
+    }
+
+    /// The first half of [`Client::pipeline`]. Other requests fail until it has ended.
+    pub(crate) fn begin_pipeline(
+        &mut self,
+        database: u64,
+        requests: &[u8],
+        count: usize,
+    ) -> Result<(), ClientError> {
+        let mut refusal = None;
         if database != self.database {
-            if let error @ Reply::Error(_) = self.call(&["SELECT", &database.to_string()])? {
-                return Ok(vec![error; requests.len()]);
+            match self.call(&["SELECT", &database.to_string()])? {
+                error @ Reply::Error(_) => refusal = Some(error),
+                _ => self.database = database,
             }
-            self.database = database;
         }
         let timeout = self.socket().read_timeout()?.unwrap_or(DATA_TIMEOUT);
         self.set_timeout(timeout.max(DATA_TIMEOUT))?;
-        self.send_encoded(&requests.concat())?;
-        let replies = requests.iter().map(|_| self.receive_data()).collect();
+        self.send_encoded(if refusal.is_none() { requests } else { &[] })?;
+        self.in_flight = Some(InFlight { count, refusal, timeout });
+        Ok(())
+    }
+
+    /// Returns the replies to [`Client::begin_pipeline`].
+    pub(crate) fn end_pipeline(&mut self) -> Result<Vec<Reply>, ClientError> {
+        let lost = || io::Error::other("the connection of a pipeline was lost");
+        let InFlight { count, refusal, timeout } = self.in_flight.take().ok_or_else(lost)?;
+        let replies = match refusal {
+            Some(error) => Ok(vec![error; count]),
+            None => (0..count).map(|_| self.receive_data()).collect(),
+        };
         self.set_timeout(timeout).and(replies)
     }
 }

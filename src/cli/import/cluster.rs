@@ -36,6 +36,15 @@ struct Unsharded {
     node: Option<Node>,
 }
 
+/// Requests in flight.
+pub(crate) struct Sent {
+    count: usize,
+    /// The shards that have got some, each with the positions of those.
+    positions: Vec<(usize, Vec<usize>)>,
+    /// Why the other shards have not.
+    failure: Option<Error>,
+}
+
 impl<'a> Cluster<'a> {
     pub(crate) fn find(console: &'a Console<'a>, links: &'a mut Links<'a>) -> Result<Self> {
         let (node, (info, shards)) = console.persist(|| {
@@ -209,19 +218,39 @@ impl<'a> Cluster<'a> {
 
     /// Like [`Store::run`], for requests that must not run twice.
     pub(crate) fn run_once(&mut self, database: u64, requests: &[Request]) -> Result<Vec<Reply>> {
-        let mut replies = vec![Reply::Nil; requests.len()];
-        let slots =
-            Vec::from_iter(requests.iter().map(|it| self.layout.imported_slot(database, it.key())));
-        for shard in 0..self.shards.len() {
-            let is_own = |at: &usize| self.shards[shard].1.contains(slots[*at]);
-            let own: Vec<_> = (0..requests.len()).filter(is_own).collect();
-            if !own.is_empty() {
-                let encoded: Vec<_> = own.iter().map(|at| requests[*at].encode()).collect();
-                let answered = self.at(shard, |node| node.pipeline(database, &encoded))?;
-                own.into_iter().zip(answered).for_each(|(at, reply)| replies[at] = reply);
+        let sent = self.send(database, requests);
+        self.receive(sent)
+    }
+
+    /// Sends each shard its requests. Nothing else can be sent until they are received.
+    pub(crate) fn send(&mut self, database: u64, requests: &[Request]) -> Sent {
+        let mut parts = vec![(Vec::new(), Vec::new()); self.shards.len()];
+        for (position, request) in requests.iter().enumerate() {
+            let shard = if parts.len() == 1 { 0 } else { self.shard_of(database, request.key()) };
+            parts[shard].0.push(position);
+            request.append_to(&mut parts[shard].1);
+        }
+        let mut sent = Sent { count: requests.len(), positions: Vec::new(), failure: None };
+        for (shard, (own, bytes)) in parts.into_iter().enumerate().filter(|it| !it.1.0.is_empty()) {
+            match self.at(shard, |node| node.begin_pipeline(database, &bytes, own.len())) {
+                Ok(()) => sent.positions.push((shard, own)),
+                Err(error) => return Sent { failure: Some(error), ..sent },
             }
         }
-        Ok(replies)
+        sent
+    }
+
+    /// Returns the replies in the order of the requests. It reads those of all shards, even after
+    /// an error.
+    pub(crate) fn receive(&mut self, mut sent: Sent) -> Result<Vec<Reply>> {
+        let mut replies = vec![Reply::Nil; sent.count];
+        for (shard, own) in sent.positions {
+            match self.at(shard, Node::end_pipeline) {
+                Ok(all) => own.into_iter().zip(all).for_each(|(at, reply)| replies[at] = reply),
+                Err(error) => _ = sent.failure.get_or_insert(error),
+            }
+        }
+        sent.failure.map_or(Ok(replies), Err)
     }
 }
 

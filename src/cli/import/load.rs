@@ -124,7 +124,9 @@ impl<'a> Keys<'a> {
                 return Ok(());
             }
             part.database = to_database.unwrap_or(part.database);
-            part.key.splice(..0, prefix.iter().copied());
+            if !prefix.is_empty() {
+                part.key.splice(..0, prefix.iter().copied());
+            }
             visit(part, is_last)
         })
     }
@@ -211,6 +213,9 @@ impl Plan {
     ) -> Result<Self> {
         let (mut plan, databases) = (Self::default(), target.databases());
         (plan.inventory.layout, plan.carriers) = (target.layout, Carriers::of(target)?);
+        // In an empty cluster, no key needs to be looked up.
+        let is_empty = existing == Existing::Flush || key_counts(&target.infos()?).is_empty();
+        let existing = if is_empty { Existing::Flush } else { existing };
         let mut scratch = Scratch::new(keys.now_ms);
         let (mut seen, mut occupied) = (KeySet::default(), vec![false; SLOT_COUNT.into()]);
         let mut covered = Some(SlotSet::default());
@@ -222,7 +227,8 @@ impl Plan {
             let metadata = keys.read_unexpired(file, &mut |part, is_last| {
                 target.console.check_signals()?;
                 check_database(part.database, databases)?;
-                let (database, bytes) = (part.database, plan.measure(target, &mut scratch, &part)?);
+                let bytes = plan.measure(target, &mut scratch, (&part, is_last))?;
+                let database = part.database;
                 if !is_last {
                     return Ok(());
                 }
@@ -278,14 +284,19 @@ impl Plan {
     }
 
     /// The memory that a key takes so far, in the form in which its shard will get it.
-    fn measure(&mut self, target: &Cluster<'_>, scratch: &mut Scratch, part: &Part) -> Result<u64> {
+    fn measure(
+        &mut self,
+        target: &Cluster<'_>,
+        scratch: &mut Scratch,
+        (part, is_last): (&Part, bool),
+    ) -> Result<u64> {
         let form = self.carriers.form(target, part);
         if let (Some(Form::WithDictionary), Some(dictionary)) = (form, &part.dictionary) {
             self.inventory.add_dictionary(part.database, &part.key, dictionary.footprint() as u64);
         }
         let plain = form.filter(|it| *it == Form::Plain).and_then(|it| part.in_form(it));
         let part = plain.as_ref().unwrap_or(part);
-        let bytes = scratch.load(part)?;
+        let bytes = scratch.measure(part, is_last)?;
         self.inventory.parts.add(part, bytes);
         Ok(bytes)
     }

@@ -1,5 +1,6 @@
 //! Pipelines of requests, which the source, the cluster and an engine in this process all run.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
@@ -12,6 +13,7 @@ use crate::engine::base::reply;
 use crate::engine::command::batch::Command;
 use crate::engine::command::lookup;
 use crate::engine::export::rdb::file::Part;
+use crate::engine::export::rdb::short_string_footprint;
 use crate::engine::export::stored::{Carrier, Form};
 use crate::engine::keyspace::digest_of;
 use crate::engine::types::string::compression::Dictionary;
@@ -27,7 +29,7 @@ const SCRATCH_BYTES: usize = 4 << 20;
 
 /// A command on one key.
 pub(crate) struct Request {
-    arguments: Vec<Vec<u8>>,
+    arguments: Vec<Cow<'static, [u8]>>,
     key_at: usize,
     /// That of the key which it stores.
     pub(crate) deadline_ms: Option<Millis>,
@@ -38,30 +40,34 @@ pub(crate) struct Request {
 impl Request {
     /// `command` may include a subcommand, after a space.
     pub(crate) fn new(command: &str, key: &[u8], rest: &[&[u8]]) -> Self {
-        let mut arguments: Vec<Vec<u8>> = command.split(' ').map(Vec::from).collect();
+        let mut arguments: Vec<_> = command.split(' ').map(|it| Vec::from(it).into()).collect();
         let key_at = arguments.len();
-        arguments.extend([key].iter().chain(rest).map(|it| it.to_vec()));
+        arguments.extend([key].iter().chain(rest).map(|it| it.to_vec().into()));
         Self { arguments, key_at, deadline_ms: None, dictionary: None }
     }
 
     /// Stores a part under this key and deadline, where 0 stands for none.
     pub(crate) fn store(part: &Part, key: &[u8], deadline_ms: Millis, replaces: bool) -> Self {
-        let deadline = deadline_ms.to_string();
-        let mut rest = vec![deadline.as_bytes(), &part.payload];
+        let word = |word: &'static str| Cow::Borrowed(word.as_bytes());
+        let digits = |number: u64| match number {
+            0 => word("0"),
+            _ => Vec::from(itoa::Buffer::new().format(number)).into(),
+        };
+        // With room for all options.
+        let mut arguments = Vec::with_capacity(10);
+        arguments.push(word(if part.goes_on { "RAFT.EXTEND" } else { "RESTORE" }));
+        arguments.extend([key.to_vec().into(), digits(deadline_ms), part.payload.clone().into()]);
         if part.goes_on {
-            return Self::new("RAFT.EXTEND", key, &rest);
+            return Self { arguments, key_at: 1, deadline_ms: None, dictionary: None };
         }
-        rest.push(b"ABSTTL");
-        rest.extend(replaces.then_some(&b"REPLACE"[..]));
-        let usage = part.idle_seconds.map(|it| ("IDLETIME", it.to_string()));
-        let usage = usage.or(part.use_counter.map(|it| ("FREQ", it.to_string())));
-        rest.extend(usage.iter().flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]));
+        arguments.push(word("ABSTTL"));
+        arguments.extend(replaces.then(|| word("REPLACE")));
+        let usage = part.idle_seconds.map(|it| ("IDLETIME", it));
+        if let Some((name, value)) = usage.or(part.use_counter.map(|it| ("FREQ", it.into()))) {
+            arguments.extend([word(name), digits(value)]);
+        }
         let deadline_ms = Some(deadline_ms).filter(|it| *it > 0);
-        Self {
-            deadline_ms,
-            dictionary: part.dictionary.clone(),
-            ..Self::new("RESTORE", key, &rest)
-        }
+        Self { arguments, key_at: 1, deadline_ms, dictionary: part.dictionary.clone() }
     }
 
     /// Includes the dictionary in the payload.
@@ -69,29 +75,29 @@ impl Request {
         let payload = &mut self.arguments[self.key_at + 2];
         let convert = |it| Form::WithDictionary.convert(payload, &it);
         if let Some(converted) = self.dictionary.take().and_then(convert) {
-            *payload = converted;
+            *payload = converted.into();
         }
     }
 
     /// Makes a RESTORE fail with BUSYKEY rather than replace a held lock.
     pub(crate) fn keeping_lock(mut self) -> Self {
-        self.arguments.push(b"KEEPLOCK".to_vec());
+        self.arguments.push(Cow::Borrowed(b"KEEPLOCK"));
         self
     }
 
     /// Makes the RESTORE of a TTL or a lease keep it relative.
     pub(crate) fn keeping_relative(mut self, part: &Part, level: Level) -> Self {
         let applies = part.is_relative && level.has(Feature::ClockSteps);
-        self.arguments.extend(applies.then(|| b"LEASE".to_vec()));
+        self.arguments.extend(applies.then_some(Cow::Borrowed(&b"LEASE"[..])));
         self
     }
 
     /// Lets a RESTORE that was refused for lack of memory go slightly beyond the limit. Returns
     /// whether that has changed it.
     pub(crate) fn allow_overshoot(&mut self, why: &str) -> bool {
-        let applies = self.arguments[0] == b"RESTORE" && why.starts_with("OOM");
+        let applies = *self.arguments[0] == *b"RESTORE" && why.starts_with("OOM");
         if applies {
-            self.arguments[0] = b"RAFT.RESTORE".to_vec();
+            self.arguments[0] = Cow::Borrowed(b"RAFT.RESTORE");
         }
         applies
     }
@@ -109,7 +115,11 @@ impl Request {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        client::encode(&Vec::from_iter(self.arguments.iter().map(Vec::as_slice)))
+        client::encode(&Vec::from_iter(self.arguments.iter().map(|it| &**it)))
+    }
+
+    pub(crate) fn append_to(&self, pipeline: &mut Vec<u8>) {
+        client::append_encoded(&self.arguments, pipeline);
     }
 }
 
@@ -147,6 +157,13 @@ impl Scratch {
         self.engine.begin_entry(self.engine.keyspace.entry_index() + 1, now_ms);
     }
 
+    /// Like [`Self::load`], but need not keep a key that is complete.
+    pub(crate) fn measure(&mut self, part: &Part, is_last: bool) -> Result<u64> {
+        let is_whole = is_last && !part.goes_on && part.dictionary.is_none();
+        let measure = || short_string_footprint(&part.key, &part.payload, part.deadline_ms);
+        is_whole.then(measure).flatten().map_or_else(|| self.load(part), |bytes| Ok(bytes as u64))
+    }
+
     /// Returns the memory that the key takes so far.
     pub(crate) fn load(&mut self, part: &Part) -> Result<u64> {
         if !part.goes_on && self.is_full() {
@@ -175,7 +192,7 @@ impl Scratch {
 
     fn call(&mut self, Request { arguments, .. }: &Request) -> Reply {
         let id = lookup(&arguments[0]).expect("invariant: it is in the table");
-        let command = Command::new(id, 0, arguments[1..].iter().map(Vec::as_slice).collect());
+        let command = Command::new(id, 0, arguments[1..].iter().map(|it| &**it).collect());
         let (mut reply, now_ms) = (reply::Reply::default(), self.engine.keyspace.clock_ms());
         self.engine.run(&command, &mut reply, now_ms, &mut Random::new(1));
         Reply::read_data(&mut &reply.buffer[..]).unwrap_or_else(|it| Reply::Error(it.to_string()))
@@ -272,4 +289,29 @@ pub(crate) fn parse<T: std::str::FromStr>(reply: &Reply) -> Option<T> {
 /// A key, as messages show it.
 pub(crate) fn quote(key: &[u8]) -> String {
     format!("'{}'", key[..key.len().min(128)].escape_ascii())
+}
+
+#[test]
+fn a_string_is_measured_as_an_engine_would() {
+    use crate::engine::base::rdb::{VERSION, close};
+    use crate::engine::export::rdb::dump;
+    use crate::engine::types::value::Value;
+
+    let texts = (0..300).chain((300..70_000).step_by(997)).map(|len| "x".repeat(len));
+    let texts = texts.chain(["0", "-7", "007", "4294967296"].map(String::from));
+    let payloads = texts.map(|text| dump(&Value::string(text.as_bytes())));
+    // The LZF form of 200 equal bytes.
+    let packed = close(b"\0\xc3\x05\x40\xc8\0x\xe0\xbe\0".to_vec(), VERSION);
+    let (mut loaded, mut measured) = (Scratch::new(1), Scratch::new(1));
+    for (number, payload) in payloads.chain([packed]).enumerate() {
+        let (key, is_short) = (vec![b'k'; number * 7 % 600], payload.len() < 1000);
+        let deadline_ms = (number % 2 == 0).then_some(9);
+        let part = Part { key, payload, deadline_ms, ..Part::default() };
+        let before = measured.engine.keyspace.memory();
+        let bytes = measured.measure(&part, true).unwrap();
+        assert_eq!(Some(bytes), loaded.load(&part).ok(), "{number}");
+        assert!(!is_short || measured.engine.keyspace.memory() == before, "{number}");
+    }
+    let payload = close(b"\0\xc3\x05\x40\xc9\0x\xe0\xbe\0".to_vec(), VERSION);
+    assert!(measured.measure(&Part { payload, ..Part::default() }, true).is_err());
 }

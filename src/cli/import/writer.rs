@@ -1,14 +1,16 @@
 //! Writes keys to the cluster, each one atomically.
 //!
-//! Small keys are pipelined with RESTORE, which is safe to repeat. A key in several parts is built
-//! under a temporary name and then renamed. Appending a part is not safe to repeat, so if the
-//! outcome is unknown, that key is read and built again under a new name.
+//! Small keys are pipelined with RESTORE, which is safe to repeat. The shards run one batch while
+//! the next is read.
+//!
+//! A key in several parts is built under a temporary name and then renamed. Appending a part is not
+//! safe to repeat, so if the outcome is unknown, that key is read and built again under a new name.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, Sent};
 use super::dictionaries::Carriers;
 use super::files::{Visit, has_expiring_elements};
 use super::options::Existing;
@@ -50,10 +52,12 @@ pub(crate) struct Writer<'t, 'a> {
     replaces: bool,
     /// There may be no room for two versions of a large key, so the old one is deleted first.
     pub(crate) deletes_first: bool,
-    /// The database of `batch` and `temporary`.
+    /// The database of `batch`, `in_flight` and `temporary`.
     database: u64,
     batch: Vec<Request>,
     batch_bytes: usize,
+    /// The batch before it. `target` cannot be used until that is [settled](Self::settle).
+    in_flight: Option<(Vec<Request>, Sent)>,
     temporary: Option<Temporary>,
     /// The databases that have no temporary keys of earlier runs.
     swept: BTreeSet<u64>,
@@ -87,6 +91,7 @@ impl<'t, 'a> Writer<'t, 'a> {
             database: 0,
             batch: Vec::new(),
             batch_bytes: 0,
+            in_flight: None,
             temporary: None,
             swept: BTreeSet::new(),
             expected,
@@ -121,7 +126,7 @@ impl<'t, 'a> Writer<'t, 'a> {
                 position += u64::from(is_last);
                 Ok(())
             });
-            let outcome = outcome.and_then(|()| self.flush());
+            let outcome = outcome.and_then(|()| self.send_batch()).and(self.settle());
             let discarded = self.discard();
             attempts += 1;
             match outcome.and(discarded) {
@@ -142,7 +147,10 @@ impl<'t, 'a> Writer<'t, 'a> {
         }
         let is_full = self.batch.len() >= BATCH_KEYS || self.batch_bytes >= PART_BYTES;
         if is_full || part.database != self.database {
-            self.flush()?;
+            self.send_batch()?;
+        }
+        if part.database != self.database || !is_last {
+            self.settle()?;
             self.database = part.database;
         }
         if !is_last {
@@ -157,16 +165,30 @@ impl<'t, 'a> Writer<'t, 'a> {
         Ok(())
     }
 
-    fn flush(&mut self) -> Result {
+    fn send_batch(&mut self) -> Result {
+        self.settle()?;
         // RESTORE of an expired key would delete a newer key of that name.
         let deadlines = self.batch.iter().map(|it| (it.key(), it.deadline_ms));
         let mut expired = self.target.have_passed(self.database, deadlines)?.into_iter();
         self.batch.retain(|_| expired.next() == Some(false));
+        let sent = self.target.send(self.database, &self.batch);
+        (self.in_flight, self.batch_bytes) = (Some((std::mem::take(&mut self.batch), sent)), 0);
+        Ok(())
+    }
+
+    /// Waits for the batch in flight, and repeats the requests that have not succeeded.
+    fn settle(&mut self) -> Result {
+        let Some((mut batch, sent)) = self.in_flight.take() else { return Ok(()) };
+        let mut received = match self.target.receive(sent) {
+            Err(Error::Pending(_)) => None,
+            replies => Some(replies?),
+        };
         let since = Instant::now();
-        while !self.batch.is_empty() {
-            let replies = self.target.run(self.database, &self.batch)?;
+        while !batch.is_empty() {
+            let replies =
+                received.take().map_or_else(|| self.target.run(self.database, &batch), Ok)?;
             let (mut refusal, mut resent) = (None, BTreeSet::new());
-            for (mut request, reply) in std::mem::take(&mut self.batch).into_iter().zip(replies) {
+            for (mut request, reply) in std::mem::take(&mut batch).into_iter().zip(replies) {
                 match reply {
                     Reply::Error(why) if why.starts_with("BUSYKEY") => {
                         self.kept.insert(self.database, request.key());
@@ -179,20 +201,19 @@ impl<'t, 'a> Writer<'t, 'a> {
                         if resent.insert(id) {
                             request.add_dictionary();
                         }
-                        self.batch.push(request);
+                        batch.push(request);
                     }
                     Reply::Error(why) => {
                         if !request.allow_overshoot(&why) {
                             refusal.get_or_insert(why);
                         }
-                        self.batch.push(request);
+                        batch.push(request);
                     }
                     _ => self.written += 1,
                 }
             }
-            refusal.map_or(Ok(()), |why| self.wait_for_memory(self.batch[0].key(), &why, since))?;
+            refusal.map_or(Ok(()), |why| self.wait_for_memory(batch[0].key(), &why, since))?;
         }
-        self.batch_bytes = 0;
         self.show_progress();
         Ok(())
     }

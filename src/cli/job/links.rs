@@ -42,7 +42,23 @@ impl Node {
 
     /// Error replies are returned as replies, unless they are temporary or redirects.
     pub(crate) fn pipeline(&mut self, database: u64, requests: &[Vec<u8>]) -> Result<Vec<Reply>> {
-        let replies = self.client.pipeline(database, requests);
+        self.begin_pipeline(database, &requests.concat(), requests.len())?;
+        self.end_pipeline()
+    }
+
+    /// The first half of [`Self::pipeline`], for `count` encoded requests.
+    pub(crate) fn begin_pipeline(
+        &mut self,
+        database: u64,
+        requests: &[u8],
+        count: usize,
+    ) -> Result {
+        let sent = self.client.begin_pipeline(database, requests, count);
+        sent.map_err(|error| unreachable(&self.address, &error.into()))
+    }
+
+    pub(crate) fn end_pipeline(&mut self) -> Result<Vec<Reply>> {
+        let replies = self.client.end_pipeline();
         let replies = replies.map_err(|error| unreachable(&self.address, &error.into()))?;
         for reply in &replies {
             if let Reply::Error(text) = reply

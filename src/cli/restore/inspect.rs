@@ -53,7 +53,7 @@ pub(crate) fn verify(console: &Console<'_>, all: &[Found]) -> Result {
 fn decode(console: &Console<'_>, file: &RdbFile) -> Result<String> {
     let (mut scratch, mut keys, mut bytes) = (Scratch::new(0), 0u64, 0);
     let metadata = file.read(&mut |part, is_last| {
-        let size = scratch.load(&part)?;
+        let size = scratch.measure(&part, is_last)?;
         if is_last {
             (keys, bytes) = (keys + 1, bytes + size);
         }

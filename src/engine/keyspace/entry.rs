@@ -116,8 +116,7 @@ impl<'a> EntryRef<'a> {
     /// same on every node.
     #[inline(always)]
     pub(crate) fn footprint(&self) -> usize {
-        let of_deadline = if self.deadline_ms != 0 { size_of::<Millis>() } else { 0 };
-        table::footprint(self.key, self.value) + of_deadline + field_deadline_bytes(self.value)
+        footprint_of(self.key, self.value, self.deadline_ms != 0)
     }
 
     /// The length of the key if a [`SmallBytes`] would have to allocate for it, and otherwise 0.
@@ -136,6 +135,13 @@ impl<'a> EntryRef<'a> {
         let (key, stamp) = (SmallBytes::new(self.key), self.stamp.clone());
         Entry { key, value, deadline: self.deadline(), stamp }
     }
+}
+
+/// See [`EntryRef::footprint`].
+#[inline(always)]
+pub(crate) fn footprint_of(key: &[u8], value: ValueRef<'_>, has_deadline: bool) -> usize {
+    let of_deadline = if has_deadline { size_of::<Millis>() } else { 0 };
+    table::footprint(key, value) + of_deadline + field_deadline_bytes(value)
 }
 
 /// What a digest covers of an entry's deadlines, in addition to its value.

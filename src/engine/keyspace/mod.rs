@@ -42,7 +42,7 @@ use crate::numbers::Millis;
 use crate::shard::Layout;
 use databases::{Database, Databases};
 use entry::Stamp;
-pub(crate) use entry::{Entry, EntryRef};
+pub(crate) use entry::{Entry, EntryRef, footprint_of};
 pub(crate) use events::Changed;
 use events::Events;
 use interest::Interest;

@@ -28,8 +28,10 @@ use crate::engine::base::rdb::{
     Allowance, Bytes, Input, Result, VERSION, VERSION_MEMBER_TTLS, VERSION_PRODUCERS,
     VERSION_TEMPLATES, VERSION_VALKEY, Writer, crc64, kind, module,
 };
+use crate::engine::keyspace::footprint_of;
 use crate::engine::types::data_type::TypeInfo;
 use crate::engine::types::value::{TYPES, Value, ValueRef};
+use crate::numbers::Millis;
 
 /// A decoded value.
 #[derive(Debug)]
@@ -100,6 +102,18 @@ pub(crate) fn footprint(key: &[u8], payload: &[u8]) -> Option<usize> {
         Loaded::Other(value) => value.view().footprint(),
     };
     Some(KEY_OVERHEAD_BYTES + key.len() + bytes)
+}
+
+/// The exact memory of a key whose payload is a valid, short string. `None` for any other key.
+pub(crate) fn short_string_footprint(
+    key: &[u8],
+    payload: &[u8],
+    deadline_ms: Option<Millis>,
+) -> Option<usize> {
+    const BYTES_MAX: usize = 32 << 10;
+    payload.first().filter(|it| **it == kind::STRING && key.len() + payload.len() <= BYTES_MAX)?;
+    let value = Value::from(load_within(payload, BYTES_MAX).ok()?);
+    Some(footprint_of(key, value.view(), deadline_ms.is_some()))
 }
 
 /// The code of a payload's data type, its RDB type, and what follows that.

@@ -6,6 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use rkyv::util::AlignedVec;
+use smallvec::SmallVec;
 
 use super::POLL_INTERVAL;
 use super::link::Link;
@@ -305,13 +306,14 @@ impl<'a> Loader<'a> {
     fn put(&mut self, part: &Part) -> Result<(), SessionError> {
         let database =
             check_database(part.database, self.databases).map_err(SessionError::Failed)?;
-        let at_ms = part.deadline_ms.unwrap_or(0).to_string();
+        let mut digits = itoa::Buffer::new();
+        let at_ms = digits.format(part.deadline_ms.unwrap_or(0));
         let attached = self.attach(&part.payload);
         let payload = attached.as_ref().map_or(&part.payload[..], |it| &it.buffer[..]);
         let idle = part.idle_seconds.map(|seconds| seconds.to_string());
         let used = part.use_counter.map(|count| count.to_string());
-        let mut arguments: Vec<&[u8]> =
-            vec![&part.key, at_ms.as_bytes(), payload, b"REPLACE", b"ABSTTL"];
+        let first: [&[u8]; 5] = [&part.key, at_ms.as_bytes(), payload, b"REPLACE", b"ABSTTL"];
+        let mut arguments = SmallVec::<[&[u8]; 8]>::from_slice(&first);
         if part.is_relative && self.proposer.level().has(Feature::ClockSteps) {
             arguments.push(b"LEASE");
         }

@@ -60,6 +60,9 @@ pub(crate) const WHOLE_BYTES_MAX: usize = 520 << 20;
 /// allocation.
 const PIECE_BYTES: usize = 1 << 20;
 
+/// The first capacity of the buffer for a key and then its value. Most values never outgrow it.
+const TAKEN_BYTES_MIN: usize = 256;
+
 /// The auxiliary field in which Mayfly stores member TTLs of the preceding set. Its value is a set
 /// of those members, with its type but without a footer.
 pub(super) const MEMBER_TTLS: &[u8] = b"mayfly-member-ttls";
@@ -462,13 +465,12 @@ impl<F: Feed> FileReader<F> {
         }
         let is_set = body[0] == kind::SET;
         let payload = close(body, version);
-        let part = Part { payload, goes_on, ..next.clone() };
-        if ended {
-            *open = None;
-            let following = Part { database: next.database, ..Part::default() };
-            *last_set = Some(std::mem::replace(next, following)).filter(|_| is_set);
+        if !ended {
+            return Ok(Part { payload, goes_on, ..next.clone() });
         }
-        Ok(part)
+        (*open, *last_set) = (None, is_set.then(|| next.clone()));
+        let following = Part { database: next.database, ..Part::default() };
+        Ok(Part { payload, goes_on, ..std::mem::replace(next, following) })
     }
 
     fn end(&mut self) -> Result<Item, F> {
@@ -512,7 +514,8 @@ impl<F: Feed> Bytes for Input<F> {
 
 impl<F: Feed> Input<F> {
     fn begin_taking(&mut self, kind: u8) {
-        self.taken = vec![kind];
+        self.taken.clear();
+        self.taken.push(kind);
         self.takes = true;
     }
 
@@ -572,13 +575,17 @@ impl<F: Feed> Input<F> {
 
     /// Reads and decodes a string that is not part of a value.
     fn text(&mut self) -> Result<Vec<u8>, F> {
-        self.taken = Vec::new();
+        self.taken = Vec::with_capacity(TAKEN_BYTES_MIN);
         self.takes = true;
         let read = self.string();
-        let bytes = self.end_taking();
+        let mut bytes = self.end_taking();
         self.expansion = 0;
         read?;
         let text = rdb::Input::new(&bytes).string().map(std::borrow::Cow::into_owned);
+        if bytes.len() <= TAKEN_BYTES_MIN {
+            bytes.clear();
+            self.taken = bytes;
+        }
         text.map_err(|_| FileError::Damaged)
     }
 }
