@@ -3,6 +3,7 @@
 
 use std::io::ErrorKind;
 use std::net::Ipv4Addr;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use mayfly::client::{self, Reply};
@@ -12,6 +13,20 @@ use mayfly_loadgen::protocol::server::info_field;
 use crate::error::{Error, Result};
 
 pub const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The password and the cluster secret of servers that have one. They listen only on loopback.
+pub const SECRET: &str = "only-for-the-servers-of-a-benchmark";
+
+static USES_PASSWORD: AtomicBool = AtomicBool::new(false);
+
+/// Makes all later connections log in, and all later Redis servers require that.
+pub fn use_password() {
+    USES_PASSWORD.store(true, Relaxed);
+}
+
+pub fn password() -> Option<&'static str> {
+    USES_PASSWORD.load(Relaxed).then_some(SECRET)
+}
 
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
@@ -53,7 +68,11 @@ impl Client {
         let address = (Ipv4Addr::LOCALHOST, port).into();
         let connection = client::Client::connect_with(address, TIMEOUT, dialler, "localhost")
             .map_err(|error| ClientError::at(port, error))?;
-        Ok(Self { port, connection, request: Vec::new() })
+        let mut client = Self { port, connection, request: Vec::new() };
+        if let Some(password) = password() {
+            client.call(&["AUTH", password])?;
+        }
+        Ok(client)
     }
 
     /// Sends one command and returns its reply as text; an error reply is an error.

@@ -30,6 +30,7 @@ mod peers;
 mod pipeline;
 mod probe;
 mod process;
+mod production;
 mod redis_benchmark;
 mod relay;
 mod repeat;
@@ -82,6 +83,11 @@ enum Command {
     /// once on each of many copies of its keys. If neither peer accepts a call, its cost must not
     /// grow over three times as fast as the size, or the exit status is 1.
     Commands(commands::Options),
+    /// Compare the CPU time of queues, large values, TLS, monitoring and bulk loads with Redis
+    ///
+    /// Clients use the leader of three folded nodes. Each round measures every server in turn. It
+    /// needs 17,000 open files, and about 2 GB of memory.
+    Production(production::Options),
     /// Run one process of the relay floor, which `compare` starts
     #[command(hide = true)]
     Floor(floor::Options),
@@ -162,6 +168,7 @@ fn main() -> ExitCode {
         Command::Figures(options) => figures::run(&options),
         Command::Compare(options) => compare::run(&options),
         Command::Commands(options) => commands::run(&options),
+        Command::Production(options) => production::run(&options),
         Command::Floor(options) => floor::run(&options).map_err(error::Error::Floor),
         Command::Guard(options) => guard::run(&options),
         Command::Instructions(options) => instructions::run(&options),

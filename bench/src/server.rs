@@ -4,7 +4,7 @@ use std::env;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::client::count;
+use crate::client::{count, password};
 use crate::error::{Error, Result};
 use crate::process::{Guard, free_ports, run_tool, wait_for};
 use crate::tls::Certificates;
@@ -49,6 +49,9 @@ impl RedisServer {
         let text = format!("--port {port} --bind 127.0.0.1 --appendonly no --daemonize no");
         let mut arguments = [&words(&text), options].concat();
         arguments.extend(["--save".to_owned(), String::new()]);
+        if let Some(password) = password() {
+            arguments.extend(words(&format!("--requirepass {password} --masterauth {password}")));
+        }
         let mut guard = Guard::start(program, &arguments)?;
         let endpoint = wait_for("start of redis-server", START_TIME, || {
             if !guard.is_running() {

@@ -18,6 +18,8 @@ pub fn obstacle(work: &Work, options: &Options) -> Option<&'static str> {
         None
     } else if work.is_tls || options.half_load || options.against().contains(&Against::Wait) {
         Some("as it supports neither TLS, --half-load nor --against wait")
+    } else if options.secure {
+        Some("as it does not support --secure")
     } else {
         (!Path::new(PACKAGE).exists()).then_some("as BullMQ is missing; run `tests/run install`")
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::client::Client;
+use crate::client::{Client, password};
 use crate::error::{Error, Result};
 use crate::process::cpu_time;
 use crate::redis_benchmark::{self, Row};
@@ -126,6 +126,7 @@ fn send(
     if target.kind == Kind::Rival(Against::Wait) && !work.only_reads() {
         arguments.extend(words("--wait 1"));
     }
+    arguments.extend(password().into_iter().flat_map(|it| ["-a", it]).map(str::to_owned));
     arguments.extend(rate.map(|rate| format!("--rate={rate:.0}")));
     arguments.extend(work.arguments(port, requests));
     let generator = run.loadgen.as_ref().filter(|_| work.needs_loadgen()).unwrap_or(&run.generator);

@@ -77,6 +77,9 @@ pub struct Options {
     /// Also use TLS between the nodes, in both measurements
     #[arg(long, requires = "tls")]
     tls_cluster: bool,
+    /// Give all servers a password, and the nodes a cluster secret
+    #[arg(long, conflicts_with_all = ["delay", "redisraft", "target"])]
+    secure: bool,
     /// Number of measured rounds, after one warm-up round
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
@@ -123,7 +126,7 @@ pub enum Against {
     Replicas,
     /// The same, with WAIT 1 after each pipeline of writes
     Wait,
-    /// Three processes that only relay the bytes; for SET without TLS
+    /// Three processes that only relay the bytes; for SET without TLS or --secure
     Floor,
     /// A cluster with the split layout, if the machine is too small to choose it; without TLS
     Split,
@@ -192,6 +195,9 @@ pub fn run(options: &Options) -> Result<()> {
         return Err(Error::NoWork);
     }
     write_csv(options, &[])?;
+    if options.secure {
+        crate::client::use_password();
+    }
     let rivals = options.rivals()?;
     let needs_loadgen = options.loadgen
         || options.half_load

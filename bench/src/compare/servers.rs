@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::thread;
 
-use crate::client::Client;
+use crate::client::{Client, SECRET};
 use crate::cluster::{Cluster, await_highest_level};
 use crate::error::Result;
 use crate::floor::Floor;
@@ -74,7 +74,11 @@ impl Servers {
             servers.fixed.push(Target { name, endpoint, pids, kind: Kind::Running });
         }
         if options.target.is_empty() {
-            let arguments = [room, words(&options.io_option())].concat();
+            let mut arguments = [room, words(&options.io_option())].concat();
+            if options.secure {
+                arguments
+                    .extend(words(&format!("--requirepass {SECRET} --cluster-secret {SECRET}")));
+            }
             let links = options.tls_cluster;
             servers.cluster = Some(match &servers.certificates {
                 Some(tls) => Cluster::start_with_tls(options.nodes, &arguments, tls, links)?,
@@ -134,7 +138,7 @@ impl Servers {
                 self.replicated.push(group);
             }
         }
-        if is_wanted(Against::Floor) {
+        if is_wanted(Against::Floor) && !options.secure {
             let floor = Floor::start()?;
             add(Against::Floor, "floor".to_owned(), floor.leader, floor.pids());
             self.floor = Some(floor);
