@@ -36,7 +36,8 @@ const CHILD_BYTES_MIN: u64 = 2 << 20;
 /// The child's page tables take the resident size divided by this.
 const PAGE_TABLE_SHARE: u64 = 512;
 
-/// A progress report from the child: the position of an entry, and of a request from its end.
+/// A progress report from the child: the position of an entry, and the words that are left of it
+/// before a request. A count of the requests that have run would miss those of a skipped chain.
 type Step = [u32; 2];
 
 /// The request position for work outside of any request, such as expiry.
@@ -167,8 +168,7 @@ fn watch(
     };
     let last = last.ok_or_else(|| io::Error::other("the dry run process did not start"))?;
     if !is_interrupted {
-        fatal_position.store(last[1], Relaxed);
-        return Ok(result_of(&entries, last));
+        return Ok(result_of(&entries, last, fatal_position));
     }
     // A later entry gets another try, with all of the memory.
     if last[0] == 0 {
@@ -178,15 +178,19 @@ fn watch(
     Ok(DryRun::Interrupted(entries.split_off(last[0].max(1) as usize)))
 }
 
-fn result_of(entries: &[Entry], [position, request]: Step) -> DryRun {
+/// Also stores how many requests of its entry precede the fatal one.
+fn result_of(entries: &[Entry], [position, request]: Step, fatal_position: &AtomicU32) -> DryRun {
     let entry = &entries[position as usize];
     let mut commands = commands_of(entry);
     if request == NO_REQUEST {
         return DryRun::Crashed(entry.index, None);
     }
+    let mut earlier = 0;
     while commands.remaining_words() > request as usize {
         commands.skip_next();
+        earlier += 1;
     }
+    fatal_position.store(earlier, Relaxed);
     DryRun::Crashed(entry.index, commands.next().map(|command| Request::of(&command, &commands)))
 }
 
