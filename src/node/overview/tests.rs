@@ -103,8 +103,7 @@ fn each_fault_has_its_warning() {
         (&volatile(46, 50), Health::Warning, "Database 0 uses 92% of its limit"),
         (store, Health::Warning, "can hold"),
         (&shrunk("limit"), Health::Warning, "to 1M instead of 2M: [::1]:3 has only 3M of memory"),
-        (&shrunk("pressure"), Health::Warning, "[::1]:3 is low on memory"),
-        (&shrunk("buffers"), Health::Warning, "[::1]:3 is buffering"),
+        (&shrunk("pressure"), Health::Warning, "[::1]:3 needs the memory for other uses"),
         ("health_clients_paused:writes", Health::Warning, "holding back writes on [::1]:1"),
         ("import_fence0:address=a:1", Health::Warning, "its source a:1 refuse writes"),
         ("import_partial:1\nmaster_host:a", Health::Warning, "only a part"),
@@ -584,4 +583,12 @@ fn an_event_appears_once_whichever_members_report_it() {
     let events = merge_events(infos.iter());
     let events = Vec::from_iter(events.iter().map(|it| (it.age_ms, it.text)));
     assert_eq!(events, [(3000, "y"), (9000, "x"), (10_500, "x"), (90_000, "won")]);
+}
+
+#[test]
+fn a_voter_that_shrinks_the_cache_shows_what_takes_its_memory() {
+    let third = info(3, "mem_pool_clients:9000000\nmem_pool_replication:5");
+    let warning = &overview(&shrunk("pressure"), Ok(third)).warnings()[0];
+    assert!(warning.text.ends_with("for the buffers of its clients (9M)."), "{}", warning.text);
+    assert!(warning.advice.ends_with("about 4M instead of 3M."), "{}", warning.advice);
 }

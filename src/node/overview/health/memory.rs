@@ -1,7 +1,7 @@
 //! The conditions of the limits on the data, which all nodes enforce alike.
 
 use super::{Condition, Warning, percent_if_full, percent_if_near};
-use crate::node::overview::{Info, Overview, part, size};
+use crate::node::overview::{Info, Member, Overview, part, size};
 
 pub(super) fn warnings(overview: &Overview) -> impl Iterator<Item = Warning> {
     let view = &overview.view;
@@ -94,24 +94,28 @@ fn shrunk(overview: &Overview) -> Option<Warning> {
         let text = format!("The cache is limited to {now} instead of {usual}: {name} {cause}.");
         Condition::CACHE_SHRUNK.warning(text, advice)
     };
-    Some(match part(line, "cause") {
-        "limit" => warning(
-            &format!("has only {limit} of memory"),
-            format!("Restart it with {needed}, like the other voters. To keep this size, run:"),
-        )
-        .run(overview.call(&["CONFIG", "SET", "maxmemory", &bound.to_string()])),
-        "pressure" => warning(
-            "is low on memory",
-            format!(
-                "It needs about {needed} instead of {limit}. The cache grows back once the node \
-                 has room. To see what uses its memory, run:"
-            ),
-        )
-        .run(overview.tool("call", overview.address_of(member), &["INFO", "memory"])),
-        _ => warning(
-            "is buffering data for slow clients or a joining node",
-            "The cache grows back once they have caught up. To see its clients, run:".to_owned(),
-        )
-        .run(overview.tool("call", overview.address_of(member), &["CLIENT", "LIST"])),
-    })
+    if part(line, "cause") == "limit" {
+        let advice = format!("Restart it with {needed}, like the other voters. To keep this size:");
+        let keep = overview.call(&["CONFIG", "SET", "maxmemory", &bound.to_string()]);
+        return Some(warning(&format!("has only {limit} of memory"), advice).run(keep));
+    }
+    let advice = format!(
+        "The cache grows back once that memory is free. To keep its size, the node needs about \
+         {needed} instead of {limit}."
+    );
+    Some(warning(&format!("needs the memory for {}", main_use(member)), advice))
+}
+
+/// What takes most of a member's memory, apart from the data.
+fn main_use(member: &Member) -> String {
+    let holes = member.number("used_memory_rss").zip(member.number("mem_live"));
+    let uses = [
+        (member.number("mem_pool_clients"), "the buffers of its clients"),
+        (member.number("mem_pool_replication"), "its log and snapshots, as during a join"),
+        (holes.map(|(resident, live)| resident.saturating_sub(live)), "fragmentation and its code"),
+    ];
+    match uses.into_iter().max() {
+        Some((Some(bytes), name)) => format!("{name} ({})", size(bytes)),
+        _ => "other uses".to_owned(),
+    }
 }

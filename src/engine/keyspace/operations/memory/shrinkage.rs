@@ -11,8 +11,8 @@ const LOST_SHARE_MIN: usize = 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Shrinkage {
     pub(crate) member: MemberId,
-    /// `limit` if it has less memory than most voters, `pressure` if it is short of memory, and
-    /// otherwise `buffers`.
+    /// `limit` if it has less memory than most voters, or `pressure` if it needs memory for
+    /// something other than the data.
     pub(crate) cause: &'static str,
     /// The bound that the cache would otherwise have.
     pub(crate) usual_bound: usize,
@@ -32,8 +32,7 @@ impl Keyspace {
         let reports = || ceiling.reports().iter().map(|(id, report)| (*id, *report));
         let (member, cause, usual_bound, limit_bytes, needed_bytes) = if is_noticeable(planned) {
             let (id, it) = reports().find(|it| it.1.data_cap == Some(bound as u64))?;
-            let cause = if it.is_short { "pressure" } else { "buffers" };
-            (id, cause, planned, it.limit_bytes, it.limit_bytes + (planned - bound) as u64)
+            (id, "pressure", planned, it.limit_bytes, it.limit_bytes + (planned - bound) as u64)
         } else {
             let mut all = Vec::from_iter(reports());
             all.sort_by_key(|it| it.1.limit_bytes);
@@ -59,7 +58,7 @@ fn only_a_voter_that_costs_a_full_cache_its_room_is_named() {
         ([512, 64, 64], None, false, None),
         ([512, 512, 256], None, false, None),
         ([512, 512, 512], Some(16 << 20), true, Some(("pressure", 0))),
-        ([512, 512, 512], Some(16 << 20), false, Some(("buffers", 0))),
+        ([512, 512, 512], Some(16 << 20), false, Some(("pressure", 0))),
         ([512, 512, 512], Some(100 << 20), false, None),
     ] {
         let report = |(id, megabytes): (u64, u64)| {
