@@ -29,7 +29,7 @@ use crate::node::roles::net::client::write_replies::Expected;
 use crate::node::roles::net::client::{Client, Clients};
 use crate::node::roles::net::env::Env;
 use crate::node::roles::net::pass::Pass;
-use crate::node::shared::mail::Queued;
+use crate::node::shared::mail::{Queued, Segment};
 
 pub(crate) const CAUSES: [Cause; 4] =
     [Cause::UnknownReply, Cause::Subscribers, Cause::Workers, Cause::LargeReply];
@@ -100,6 +100,23 @@ impl Output {
         };
         self.unchecked_bytes = 0;
         Err(cause.into())
+    }
+
+    /// Call this before sending the client the `len` bytes of a segment that answers writes.
+    #[inline]
+    pub(crate) fn count_segment(
+        &mut self,
+        ring: &Ring,
+        client: &mut Client,
+        (segment, len): (&Segment, usize),
+        env: &Env,
+    ) {
+        if segment.is_forced {
+            self.count_reply(ring, client, len, env);
+        }
+        if segment.has_popped {
+            client.note_popped(ring, len);
+        }
     }
 
     /// Call this before sending the client large replies that could not have been parked.

@@ -247,11 +247,8 @@ impl NetRole {
         let env = &self.env;
         client.outstanding -= steps;
         client.window.count_reply_bytes(replies.len());
-        if segment.is_forced && client.window.writes.are_awaited() {
-            self.gate.output.count_reply(ring, client, replies.len(), env);
-        }
-        if segment.has_popped && client.window.writes.are_awaited() {
-            client.note_popped(ring, replies.len());
+        if (segment.is_forced || segment.has_popped) && client.window.writes.are_awaited() {
+            self.gate.output.count_segment(ring, client, (segment, replies.len()), env);
         }
         if blocks {
             client.set_blocked(true, env);
