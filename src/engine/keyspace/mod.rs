@@ -51,7 +51,9 @@ use migration::Migration;
 pub(super) use operations::adoption::{Stored, Unusable};
 use operations::compression::Compression;
 pub(in crate::engine) use operations::compression::plain_of;
-pub(crate) use operations::compression::{Gathered, SavedDictionaries, Selection};
+pub(crate) use operations::compression::{
+    Gathered, LENGTH_CLASSES, SavedDictionaries, Selection, length_class,
+};
 pub(crate) use operations::databases::DefragCursor;
 pub(crate) use operations::flushed::{FlushFacts, FlushedReader, FlushedTable, ReleasedTable};
 pub(super) use operations::journal::{Change, Journal, Note, Removed};

@@ -2,10 +2,12 @@
 //! than twice its size.
 
 use std::ops::Range;
+use std::thread;
 
 use support::client::{Client, Value};
 use support::cluster::{Cluster, Layout, check_digests, wait_until_applied};
 use support::node::Node;
+use support::permit;
 use support::process::{binary, free_ports, run_tool};
 use support::rng::Rng;
 use support::scratch::Scratch;
@@ -224,6 +226,28 @@ fn its_slots_move_to_a_shard_that_could_not_hold_them_plain() {
     assert!(target.pipeline(&gets).unwrap() == before);
     assert!(target.number::<u64>("compressed_values") >= compressed);
     assert!(!shards.shards[0][0].log().contains("lacks the memory"), "it needed several attempts");
+}
+
+#[test]
+fn concurrent_writers_are_not_refused_by_a_store_that_has_room_for_compressed_values() {
+    let _permit = permit::heavy();
+    let cluster = Cluster::start_many(3, Layout::Split, "--maxmemory 48mb --compress-values yes");
+    cluster.iter().for_each(Node::wait_for_level);
+    for (repeats, pipeline) in [(15, 16), (500, 1)] {
+        let value = value(0).repeat(repeats);
+        // Twice the limit in all.
+        let rounds = (96 << 20) / (12 * pipeline * value.len());
+        let write = &|writer: usize| {
+            let mut client = cluster.client(writer % 3);
+            for round in 0..rounds {
+                let set = |at| format!("SET k{writer}-{round}-{at} {value}");
+                let replies = client.pipeline(&Vec::from_iter((0..pipeline).map(set))).unwrap();
+                assert_eq!(replies, vec![Value::ok(); pipeline], "{repeats}");
+            }
+        };
+        thread::scope(|scope| (0..12).for_each(|it| drop(scope.spawn(move || write(it)))));
+        assert_eq!(cluster.client(0).call("FLUSHALL"), Value::ok());
+    }
 }
 
 #[test]

@@ -13,7 +13,7 @@ use crate::engine::types::hash::Hash;
 use crate::engine::types::string::compression::{
     BLOCK_BYTES, Compressed, Dictionary, FRAME_BYTES_MAX, LENGTHS, SLOTS, is_one_frame,
 };
-use crate::engine::types::string::{Digits, StringValue};
+use crate::engine::types::string::{Digits, StringRef, StringValue};
 use crate::engine::types::value::{Value, ValueRef};
 
 /// Reading a record takes about as long as checking this many slots.
@@ -42,6 +42,15 @@ pub(crate) struct Selection {
     /// Also the compressed ones, if they have the previous dictionary or the current one.
     pub(crate) takes_previous: bool,
     pub(crate) takes_current: bool,
+    /// A bit for each [`length_class`] whose plain values are skipped.
+    pub(crate) skipped_classes: u32,
+}
+
+pub(crate) const LENGTH_CLASSES: usize = 32;
+
+/// Values of a similar length tend to be of one kind, and to compress alike.
+pub(crate) fn length_class(len: usize) -> usize {
+    (len.max(1).ilog2() as usize).min(LENGTH_CLASSES - 1)
 }
 
 /// A copy of a key and its value.
@@ -213,18 +222,17 @@ impl Keyspace {
         let mut found = Vec::from_iter(selected.map(|it| (self.hash(it.key), it.key, it.value)));
         found.retain(|(hash, ..)| *hash >= from);
         found.sort_unstable_by_key(|(hash, ..)| *hash);
-        let work = 1 + entries.len() + SLOTS_PER_RECORD * positions.len();
+        let (work, mut decoded) = (1 + entries.len() + SLOTS_PER_RECORD * positions.len(), 0);
         gathered.block_len = self.block_len();
         for (hash, key, value) in found {
-            if gathered.has_reached(limits) {
-                return (Some(hash.max(from.saturating_add(1))), work);
+            if gathered.has_reached(limits) || decoded > limits.1 {
+                return (Some(hash.max(from.saturating_add(1))), work + decoded);
             }
-            let Some(mut plain) = plain_of(value) else { continue };
-            // A sample needs several values, however long they are.
-            if selection.takes_current && plain.len() > FRAME_BYTES_MAX {
-                let digits = &mut Digits::default();
-                plain = StringValue::from_bytes(plain.view().range(0..FRAME_BYTES_MAX, digits));
-            }
+            let plain = match selection.takes_current {
+                true => self.sample_of(value, hash, &mut decoded),
+                false => plain_of(value),
+            };
+            let Some(plain) = plain else { continue };
             gathered.bytes += key.len() + plain.len();
             // A dictionary can be dropped only if all its values leave it. Otherwise a patched hash
             // keeps its own if that suits it better.
@@ -232,15 +240,43 @@ impl Keyspace {
             let frames_len_max = value.compressed().map(|it| len_max(it.body_len()));
             gathered.values.push(Candidate { key: key.into(), plain, frames_len_max });
         }
-        (end, work)
+        (end, work + decoded)
+    }
+
+    /// The block of a value that `choice` selects, so that a few long values cannot fill a sample.
+    /// Adds the rest to `decoded` if it has to read that too.
+    fn sample_of(
+        &self,
+        value: ValueRef<'_>,
+        choice: u64,
+        decoded: &mut usize,
+    ) -> Option<StringValue> {
+        let block_of = |string: StringRef<'_>| {
+            let blocks = (string.len() / self.block_len()).max(1);
+            let start = choice as usize % blocks * self.block_len();
+            let digits = &mut Digits::default();
+            StringValue::from_bytes(string.range(start..start + self.block_len(), digits))
+        };
+        if let ValueRef::String(string) = value {
+            return Some(block_of(string));
+        }
+        let base = plain_of(value)?;
+        *decoded += base.len().saturating_sub(self.block_len());
+        Some(block_of(base.view()))
     }
 
     fn is_selected(&self, selection: Selection, entry: EntryRef<'_>) -> bool {
         let database = selection.database;
+        let is_skipped = |len| selection.skipped_classes >> length_class(len) & 1 != 0;
         match entry.value.compressed() {
             Some(it) if it.is_patched() => true,
             Some(it) if it.slot() == self.dictionaries(database).current => selection.takes_current,
             Some(_) => selection.takes_previous,
+            None if selection.skipped_classes != 0
+                && self.plain_len(entry.value).is_none_or(is_skipped) =>
+            {
+                false
+            }
             None if selection.takes_protected => self.is_suitable(database, entry),
             None => self.is_compressible(database, entry),
         }

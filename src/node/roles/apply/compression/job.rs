@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::engine::command::batch::Batch;
 use crate::engine::command::lookup;
-use crate::engine::keyspace::Gathered;
+use crate::engine::keyspace::{Gathered, LENGTH_CLASSES, length_class};
 use crate::engine::types::string::Digits;
 use crate::engine::types::string::compression::{
     Dictionary, TRAINING_BYTES, encode, measure, train, worthwhile_len,
@@ -14,8 +14,10 @@ use crate::sys::codec::Encoder;
 /// With fewer bytes than this in a database, a dictionary would take more than it saves.
 const TRAINED_BYTES_MIN: usize = 256 << 10;
 
-/// A dictionary must shrink the values by this share, as a divisor, to replace another.
+/// To replace another, a dictionary must shrink the values that it affects, and all values, by
+/// these shares, as divisors.
 const GAIN_SHARE_MIN: usize = 16;
+const TOTAL_GAIN_SHARE_MIN: usize = 64;
 
 /// The keys that are named to show that the sampled database still exists.
 const NAMED_KEYS: usize = 16;
@@ -41,7 +43,7 @@ pub(super) enum Task {
 #[derive(Default)]
 pub(super) struct Outcome {
     pub(crate) command: Option<Batch>,
-    pub(crate) tried: Tried,
+    pub(crate) tried: Box<TriedByClass>,
 }
 
 /// The plain values that were compressed, and what that saves.
@@ -51,6 +53,8 @@ pub(super) struct Tried {
     pub(crate) bytes: usize,
     pub(crate) saved_bytes: usize,
 }
+
+pub(super) type TriedByClass = [Tried; LENGTH_CLASSES];
 
 pub(super) fn command(arguments: &[&[u8]]) -> Batch {
     let mut batch = Batch::default();
@@ -76,7 +80,8 @@ impl Job {
 
     fn compress(&self, dictionary: &Dictionary) -> Option<Outcome> {
         let mut encoder = Encoder::new(dictionary.bytes())?;
-        let (mut digits, mut frames, mut tried) = (Digits::default(), Vec::new(), Tried::default());
+        let (mut digits, mut frames) = (Digits::default(), Vec::new());
+        let mut tried = Box::<TriedByClass>::default();
         for value in &self.values.values {
             let (plain, len) = (value.plain.as_bytes(&mut digits), value.plain.len());
             let encoded = encode(&mut encoder, plain, self.values.block_len)?;
@@ -84,6 +89,7 @@ impl Job {
             if value.frames_len_max.map_or(stored_len.is_some(), |max| encoded.len() <= max) {
                 frames.push((&value.key, encoded));
             }
+            let tried = &mut tried[length_class(len)];
             tried.values += 1;
             tried.bytes += len;
             tried.saved_bytes += len - stored_len.unwrap_or(len);
@@ -112,7 +118,12 @@ impl Job {
         let plain = Vec::from_iter(plain.iter().map(Vec::as_slice));
         let (unseen, seen) = plain.split_at(plain.len() / 4);
         let trained = train(seen);
-        let [old, new] = [current, &trained].map(|it| measure(it, unseen).iter().sum::<usize>());
-        (new < old - old / GAIN_SHARE_MIN).then_some(trained)
+        let [old, new] = [current, &trained].map(|it| measure(it, unseen));
+        let total: usize = old.iter().sum();
+        // Images and the like would hide what the other values gain.
+        let changed = old.iter().zip(&new).filter(|(old, new)| old != new);
+        let (old, new) = changed.fold((0, 0), |sums, it| (sums.0 + it.0, sums.1 + it.1));
+        let gain_min = (old / GAIN_SHARE_MIN).max(total / TOTAL_GAIN_SHARE_MIN);
+        (new + gain_min < old).then_some(trained)
     }
 }

@@ -17,6 +17,7 @@
 //! only before a new one is trained, and in a store only if they would also fit plain.
 
 mod job;
+mod reserve;
 mod sweep;
 #[cfg(test)]
 mod tests;
@@ -26,6 +27,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
 
 use self::job::{Job, Outcome, command};
+use self::reserve::Reserve;
 use self::sweep::{Circumstances, Step, Sweeper};
 use super::outbox::Outbox;
 use crate::engine::Engine;
@@ -52,6 +54,7 @@ const DECODED_BYTES_MAX: usize = 64 << 20;
 
 pub(super) struct Compression {
     sweeper: Sweeper,
+    reserve: Reserve,
     /// Without it, jobs run on this thread, as a simulation needs.
     mailbox: Option<Mailbox<ToApply>>,
     worker: Option<Worker>,
@@ -92,6 +95,7 @@ impl Compression {
     pub(crate) fn new(ledger: &Arc<Ledger>) -> Self {
         Self {
             sweeper: Sweeper::default(),
+            reserve: Reserve::default(),
             mailbox: None,
             worker: None,
             job_bytes: 0,
@@ -144,7 +148,7 @@ impl Compression {
         now_ms: Millis,
     ) -> bool {
         let (keyspace, shared) = (&engine.keyspace, &*outbox.shared);
-        publish(keyspace, shared);
+        publish(keyspace, shared, &mut self.reserve, now_ms);
         // A short script can write a long value.
         let before = mem::replace(&mut self.data_bytes, keyspace.memory().max(1));
         let growth = keyspace.memory().saturating_sub(before);
@@ -207,7 +211,7 @@ impl Compression {
         }
         if let Some(Outcome { command, tried }) = self.outcome.take() {
             self.job_bytes = 0;
-            self.sweeper.on_tried(tried);
+            self.sweeper.on_tried(&tried);
             self.is_scanning = command.is_none();
             return command;
         }
@@ -253,12 +257,17 @@ fn limit_decoded(keyspace: &Keyspace, ledger: &Ledger) {
 }
 
 /// Tells the net roles and the import thread whether they must wait.
-fn publish(keyspace: &Keyspace, shared: &Shared) {
-    let (apply, is_behind) = (&shared.apply, keyspace.is_compression_behind());
+fn publish(keyspace: &Keyspace, shared: &Shared, reserve: &mut Reserve, now_ms: Millis) {
+    let (apply, mut is_behind) = (&shared.apply, keyspace.is_compression_behind());
     let rooms =
         keyspace.compresses_values().then(|| (keyspace.store_room(), keyspace.free_bytes()));
     apply.plain_room.store(rooms.map_or(usize::MAX, |it| it.0.unwrap_or(it.1)), Relaxed);
-    apply.is_store_filling.store(rooms.is_some_and(|it| it.0.is_some()), Relaxed);
+    let store_room = rooms.and_then(|it| it.0);
+    apply.is_store_filling.store(store_room.is_some(), Relaxed);
+    match store_room {
+        Some(room) if !is_behind => is_behind = reserve.update(room, keyspace.capacity(), now_ms),
+        _ => reserve.reset(),
+    }
     let published = &apply.is_compression_behind;
     if published.load(Relaxed) != is_behind {
         published.store(is_behind, Relaxed);

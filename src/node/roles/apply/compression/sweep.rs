@@ -6,7 +6,7 @@
 
 use std::mem;
 
-use super::job::{Job, Task, Tried};
+use super::job::{Job, Task, TriedByClass};
 use crate::base::limits::BATCH_WRITTEN_BYTES_MAX;
 use crate::engine::Engine;
 use crate::engine::keyspace::{Gathered, Keyspace, Selection, digest_of};
@@ -32,8 +32,8 @@ const LOADED_START_BYTES: usize = 64 << 20;
 /// After fewer writes, a sweep begins after this time, plus a millisecond per thousand keys.
 const INTERVAL_MS: Millis = 1000;
 
-/// If this many values save less than a share of their length, the rest of their database is
-/// skipped. They are a fair sample, since they come in hash order.
+/// If this many values of a length class save less than a share of their length, the rest of that
+/// class is skipped in their database. They are a fair sample, since they come in hash order.
 const PROBED_VALUES: usize = 64;
 const SAVED_SHARE_MIN: usize = 32;
 
@@ -100,7 +100,7 @@ struct Visit {
     /// `None` at the end of the table.
     from: Option<u64>,
     found: Gathered,
-    tried: Tried,
+    tried: TriedByClass,
     training: Training,
 }
 
@@ -180,16 +180,17 @@ impl Sweeper {
         })
     }
 
-    pub(crate) fn on_tried(&mut self, Tried { values, bytes, saved_bytes }: Tried) {
+    pub(crate) fn on_tried(&mut self, by_class: &TriedByClass) {
         let Some(Sweep { visit: Some(visit), is_productive, .. }) = &mut self.sweep else { return };
-        let tried = &mut visit.tried;
-        tried.values += values;
-        tried.bytes += bytes;
-        tried.saved_bytes += saved_bytes;
-        if tried.saved_bytes > tried.bytes / SAVED_SHARE_MIN {
-            *is_productive = true;
-        } else if tried.values >= PROBED_VALUES && !visit.selection.takes_previous {
-            visit.from = None;
+        for (class, (total, tried)) in visit.tried.iter_mut().zip(by_class).enumerate() {
+            total.values += tried.values;
+            total.bytes += tried.bytes;
+            total.saved_bytes += tried.saved_bytes;
+            if total.saved_bytes > total.bytes / SAVED_SHARE_MIN {
+                *is_productive = true;
+            } else if total.values >= PROBED_VALUES {
+                visit.selection.skipped_classes |= 1 << class;
+            }
         }
     }
 
@@ -256,7 +257,7 @@ impl Sweeper {
             }
             return Step::Scanned;
         };
-        let is_probe = !self.was_productive && visit.tried.values == 0;
+        let is_probe = !self.was_productive && visit.tried.iter().all(|it| it.values == 0);
         visit.step(keyspace, is_probe, node).unwrap_or_else(|| {
             // Without a dictionary, what it has found is left to the next sweep.
             if let Some(visit) = sweep.visit.take().filter(|it| it.found.values.is_empty()) {
@@ -297,10 +298,11 @@ impl Database {
                 takes_protected,
                 takes_previous,
                 takes_current: false,
+                skipped_classes: 0,
             },
             from: Some(0),
             found: Gathered::default(),
-            tried: Tried::default(),
+            tried: TriedByClass::default(),
             training: if trains { Training::Due } else { Training::NotDue },
         }
     }

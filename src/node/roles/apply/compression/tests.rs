@@ -68,8 +68,8 @@ impl Leader {
                     assert!(job.values.bytes <= (1300 << 10) + LENGTHS.end());
                     self.trainings += usize::from(matches!(job.task, Task::Train { .. }));
                     let outcome = job.run();
-                    self.tried += outcome.tried.values;
-                    self.sweeper.on_tried(outcome.tried);
+                    self.tried += outcome.tried.iter().map(|it| it.values).sum::<usize>();
+                    self.sweeper.on_tried(&outcome.tried);
                     outcome
                         .command
                         .inspect(|it| assert!(apply(&mut self.engine, it).starts_with(':')));
@@ -145,6 +145,17 @@ fn incompressible_values_are_only_probed() {
     assert!(leader.engine.keyspace.compression_stats().dictionary_bytes < 100);
     leader.write(0, "text", 500, |_| vec![b'x'; 1000]);
     assert_eq!(leader.sweep(), 500);
+}
+
+#[test]
+fn incompressible_values_hide_neither_longer_nor_shorter_ones() {
+    let mut leader = Leader::new("maxmemory 1gb");
+    leader.node.data_bytes_max = 1;
+    leader.write(0, "token", 5000, |number| noise(number, 200));
+    leader.write(0, "page", 5, |_| vec![b'x'; 500_000]);
+    leader.write(1, "image", 100, |number| noise(number, 60_000));
+    leader.write(1, "record", 1500, |number| [noise(1 << 20, 400), noise(number, 20)].concat());
+    assert_eq!(leader.sweep(), 5 + 1500);
 }
 
 #[test]

@@ -1,10 +1,11 @@
 //! Compression backpressure: holds the writes that would fill memory with plain values faster than
 //! the leader compresses them, where keys would then be lost or writes refused.
 //!
-//! That applies to bulk loads, and to all writes once the data that cannot be evicted nears its
-//! limit. Such writes get a window of half the room that is left. While the leader is behind, they
-//! also get only a quota per tick, which shrinks with the room. So they settle at the speed of
-//! compression, and never stop. Other writes to a cache are not held, since it can evict for them.
+//! That applies to bulk loads, to all writes to a store, and to those to a cache once the data that
+//! cannot be evicted nears its limit. Such writes get a window. While the leader is behind, they
+//! also get only a quota per tick. Both shrink with the room that is left, so the writes settle at
+//! the speed of compression, and never stop. Other writes to a cache are not held, since it can
+//! evict for them.
 //!
 //! The leader's allowance cannot do this, because its compressed values share a proposal queue
 //! with the writes that it would hold.
@@ -20,14 +21,18 @@ use crate::node::roles::net::client::waits::{Cause, Waits};
 use crate::node::roles::net::env::Env;
 use crate::node::roles::net::pass::Pass;
 
+/// The window as a share of the room, as a divisor. Every node may have as much in flight.
+const WINDOW_SHARE: u64 = 16;
+
 #[derive(Default)]
 pub(crate) struct Compression {
     /// It has a window if values are compressed, and a quota while the leader is behind. One value
     /// can take the leader many ticks.
     limiter: Limiter<100>,
     covers_all_writes: bool,
-    /// The bytes of all such writes so far.
+    /// The bytes of all such writes so far, and of the last.
     written: u64,
+    last: u64,
     /// The bytes of such writes since none was in flight, and [`Pass::written_bytes`] at the last.
     burst: u64,
     burst_end: u64,
@@ -46,11 +51,13 @@ impl Compression {
     #[cold]
     fn follow(&mut self, room: u64, env: &Env) {
         let (apply, room) = (&env.shared.apply, room / env.mailboxes.nets.len() as u64);
-        self.limiter.window = Some((room / 2).max(WINDOW_BYTES_MIN));
+        self.limiter.window = Some((room / WINDOW_SHARE).max(WINDOW_BYTES_MIN));
         self.covers_all_writes = apply.is_store_filling.load(Relaxed);
         let quota = (room / QUOTA_SHARE).max(PACED_WINDOW_BYTES_MIN);
+        // A new quota pays for the last write, or else every node could add another large one.
+        let written = self.written - if self.limiter.has_quota() { 0 } else { self.last };
         match apply.is_compression_behind.load(Relaxed) {
-            true => self.limiter.renew_quota(quota, self.written, env.now.monotonic_ms),
+            true => self.limiter.renew_quota(quota, written, env.now.monotonic_ms),
             false => self.limiter.end_quota(),
         }
     }
@@ -95,7 +102,7 @@ impl Compression {
             return Ok(());
         }
         let bytes: u64 = argv.iter().map(|it| it.len() as u64).sum();
-        self.written += bytes;
+        (self.written, self.last) = (self.written + bytes, bytes);
         (self.burst, self.burst_end) = (self.in_flight(pass) + bytes, pass.written_bytes());
         Ok(())
     }

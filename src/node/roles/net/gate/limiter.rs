@@ -31,6 +31,10 @@ impl<const TICKS_MAX: u64> Limiter<TICKS_MAX> {
         self.quota = None;
     }
 
+    pub(crate) fn has_quota(&self) -> bool {
+        self.quota.is_some()
+    }
+
     /// Holds all writes until the quota is renewed.
     pub(crate) fn use_up_quota(&mut self) {
         self.quota = Some(Quota { end_bytes: 0, renewed_ms: 0 });

@@ -83,11 +83,14 @@ impl Keyspace {
     }
 
     /// The least room before writes are refused, among the limits that data which cannot be evicted
-    /// has filled to three quarters.
+    /// has filled to three quarters. If nothing can be evicted, the overall limit always counts.
     pub(crate) fn store_room(&self) -> Option<usize> {
-        let pinned = if self.has_evictable_key() { self.protected_bytes() } else { self.memory() };
+        if !self.has_evictable_key() {
+            return Some(self.free_bytes());
+        }
         let limits = self.database_rules().limits().iter().filter(|it| !self.can_evict_in(it.0));
-        let all = limits.map(|it| (self.memory_in(it.0), it.1)).chain([(pinned, self.capacity())]);
+        let overall = (self.protected_bytes(), self.capacity());
+        let all = limits.map(|it| (self.memory_in(it.0), it.1)).chain([overall]);
         let filled = all.filter(|(bytes, limit)| *bytes > limit / 4 * 3);
         filled.map(|(bytes, limit)| limit.saturating_sub(bytes)).min()
     }
