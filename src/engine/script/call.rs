@@ -165,7 +165,10 @@ impl<'a, 'b> Caller<'a, 'b> {
 
     /// Whether the script may keep its writes, given that its client must get the result.
     #[inline]
-    pub(crate) fn can_reply(&mut self) -> bool {
+    pub(crate) fn can_reply(&mut self, arguments: &[&[u8]]) -> bool {
+        if self.result_bytes > COMMAND_GROWTH_BYTES && self.must_reply() {
+            self.context.charge_arguments(arguments);
+        }
         !self.must_reply() || self.context.charge_result(self.result_bytes)
     }
 

@@ -324,6 +324,13 @@ impl Job<'_> {
         }
     }
 
+    fn arguments(&self) -> &[&[u8]] {
+        match self {
+            Self::Script { arguments, .. } | Self::Function { arguments, .. } => arguments,
+            Self::Compile { .. } | Self::Library { .. } => &[],
+        }
+    }
+
     fn source(&self) -> &[u8] {
         match self {
             Self::Script { source, .. }
@@ -560,7 +567,7 @@ fn run(
             None => break,
         }
     }
-    if matches!(attempt, Attempt::Done(Outcome::Replied)) && !caller.can_reply() {
+    if matches!(attempt, Attempt::Done(Outcome::Replied)) && !caller.can_reply(job.arguments()) {
         attempt = Attempt::Exceeded(Stop::Budget);
     }
     let is_stopped = matches!(attempt, Attempt::Exceeded(_));

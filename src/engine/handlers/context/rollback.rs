@@ -34,6 +34,8 @@ pub(in crate::engine) struct Checkpoints {
     pub(crate) budget: Budget,
     /// The part of the request's reply that counts towards its budget.
     pub(super) result_bytes: usize,
+    /// See [`Context::charge_arguments`].
+    pub(super) argument_bytes: usize,
     /// Why the whole request must be rolled back. Cleared with the outermost checkpoint.
     failure: Option<Failure>,
     /// What it has lacked when it last exceeded a limit.
@@ -108,7 +110,7 @@ impl Checkpoints {
     fn pop(&mut self) -> Checkpoint {
         let checkpoint = self.open.pop().expect("invariant: a checkpoint is open");
         if self.open.is_empty() {
-            (self.failure, self.result_bytes) = (None, 0);
+            (self.failure, self.result_bytes, self.argument_bytes) = (None, 0, 0);
             (self.lack, self.account) = (Lack::Unknown, None);
         }
         checkpoint

@@ -419,9 +419,20 @@ impl Context<'_> {
     pub(in crate::engine) fn result_room(&self) -> usize {
         let checkpoints = &self.entry.checkpoints;
         let budget = checkpoints.budget();
-        let data_bytes = budget.map(|it| it.start_bytes.max(self.keyspace.memory()));
+        let held = checkpoints.argument_bytes;
+        let data_bytes = budget.map(|it| it.start_bytes.max(self.keyspace.memory()) + held);
         let bytes_max = data_bytes.and_then(|bytes| self.reply_bytes_max(bytes));
         bytes_max.unwrap_or(usize::MAX).saturating_sub(checkpoints.result_bytes)
+    }
+
+    /// Leaves less room for the reply of the running script: the request, the log and Lua each have
+    /// a copy of its arguments.
+    #[cold]
+    pub(in crate::engine) fn charge_arguments(&mut self, arguments: &[&[u8]]) {
+        if self.level.has(Feature::ExactCharges) {
+            let bytes: usize = arguments.iter().map(|it| it.len()).sum();
+            self.entry.checkpoints.argument_bytes += ARGUMENT_COPIES * bytes;
+        }
     }
 
     /// Adds to the reply of the running script or transaction. Returns whether that fits.

@@ -513,6 +513,19 @@ fn a_request_whose_reply_might_not_fit_is_rolled_back_on_all_nodes() {
     assert!(exec(&mut engine, &["LRANGE l 0 9", "DEL l"]).len() > 1_000_000);
 }
 
+/// The node would lack the memory for the reply, and the popped job would be lost.
+#[test]
+fn the_arguments_of_a_script_leave_less_room_for_its_reply() {
+    let mut engine = engine();
+    report(&mut engine, 1, 256, false);
+    let (job, script) = (vec![b'j'; 30_000_000], b"return redis.call('LPOP', 'l')");
+    run_words(&mut engine, Resp2, &[b"RPUSH", b"l", &job]);
+    let before = keys(&engine);
+    let reply = run_words(&mut engine, Resp2, &[b"EVAL", script, b"0", &job, &job[..20_000_000]]);
+    assert!(reply.starts_with(SCRIPT_OVER_BUDGET.as_bytes()) && keys(&engine) == before);
+    assert!(run_words(&mut engine, Resp2, &[b"EVAL", script, b"0", b"short"]).len() > job.len());
+}
+
 #[test]
 fn the_undo_steps_of_a_large_value_are_charged() {
     let mut engine = engine();
