@@ -112,7 +112,7 @@ fn a_pipeline_of_short_requests_with_large_results_runs_in_order(layout: Layout)
     }
 }
 
-/// Each of the results exhausts the node's memory until the evicted keys are returned to the system.
+/// Each result exhausts the node's memory until the evicted keys are returned to the system.
 #[test]
 fn other_writers_wait_for_a_large_result_and_are_not_refused() {
     let _permit = permit::heavy();

@@ -296,6 +296,17 @@ impl CommandSpec {
         }
     }
 
+    /// The first key that its specifications find among the arguments after its name.
+    pub(crate) fn first_key<'a>(&self, arguments: &[&'a [u8]]) -> Option<&'a [u8]> {
+        let mut key = None;
+        self.for_each_key_spec(|it| {
+            let at = it.positions(arguments).and_then(|mut all| all.next());
+            key = at.and_then(|at| arguments.get(at - 1).copied());
+            key.is_none()
+        });
+        key
+    }
+
     /// Whether the command may remove data of which its request's reply then has the only copy.
     pub(super) fn may_pop(&self) -> bool {
         let keeps = |it: &KeySpec| it.access.is_none_or(|it| !it.contains(KeyAccess::DELETE));

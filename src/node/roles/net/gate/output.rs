@@ -20,7 +20,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use rapidhash::v3::rapidhash_v3;
 
-use crate::engine::command::{Categories, CommandSpec, Forward, keys_of, spec};
+use crate::engine::command::{Categories, CommandSpec, Forward, spec};
 use crate::net::ring::Ring;
 use crate::node::memory::rule::{Decision, Demand, SMALL_REPLY_BYTES, decide};
 use crate::node::roles::net::client::verdict::{Request, Verdict};
@@ -283,7 +283,6 @@ impl Effects {
 
 /// The hash of a command's first key, or of its script if it names none.
 fn source_of(spec: &CommandSpec, arguments: &[&[u8]]) -> u64 {
-    let argv = [&[spec.name.as_bytes()], arguments].concat();
-    let at = keys_of(spec, &argv).first().copied().unwrap_or(1);
-    rapidhash_v3(argv.get(at).unwrap_or(&argv[0]))
+    let key = spec.first_key(arguments).or(arguments.first().copied());
+    rapidhash_v3(key.unwrap_or(spec.name.as_bytes()))
 }
