@@ -85,7 +85,7 @@ fn a_full_directory_still_counts_the_names_that_it_has() {
 #[test]
 fn a_script_pays_for_the_patterns_that_it_matches() {
     let mut engine = engine();
-    let lines: Vec<String> = (0..1000).map(|number| format!("ADD 0 1 {number}*")).collect();
+    let lines: Vec<String> = (0..1000).map(|number| format!("ADD 0 1 *{number}")).collect();
     report(&mut engine, 1, &lines.iter().map(String::as_str).collect::<Vec<_>>());
     check(&mut engine, "RAFT.SETTING SET script-max-instructions 1000000", "+OK\r\n");
     let script = "EVAL \"for i = 1, 5000 do redis.call('PUBLISH', 'news', 'x') end\" 0";
