@@ -61,8 +61,8 @@ pub(crate) fn show(target: &mut Cluster<'_>, source: &mut Source, primary: &Prim
         console.table(&[&[headings], &rows[..]].concat(), 3);
         let tool = if target.is_sharded() { "mayfly shard apply" } else { "mayfly call" };
         console.say(format!(
-            "Add the options to every node. The mode needs a rolling restart; for the others, also \
-             send CONFIG SET or ACL SETUSER with '{tool}'."
+            "To match the source in one of them, add its option to every node. The mode needs a \
+             rolling restart; for the others, also send CONFIG SET or ACL SETUSER with '{tool}'."
         ));
     }
     let unknown = [

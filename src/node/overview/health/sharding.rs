@@ -136,8 +136,9 @@ fn unreachable(line: &str, overview: &Overview) -> Option<Warning> {
         "0" => ("no shard can join".to_owned(), "or remove it", &[name]),
         slots => (
             format!("requests for its {slots} slots fail"),
-            "and the network between them. If its data is lost, start its nodes again. Only if \
-             they are gone for good, abandon the shard and its keys",
+            "and the network between them. If all have stopped, start them again; the shard is \
+             then empty unless it loads a backup. Only if they are gone for good, \
+             abandon the shard and its keys",
             &[name, "--accept-data-loss"],
         ),
     };

@@ -45,7 +45,7 @@ function advise(steps) {
 
 function flushNotice({ shard, time_ms, age_seconds, text, advice, command, is_alarming }) {
   const when = `${new Date(time_ms).toLocaleString()}, ${age(age_seconds)} ago`;
-  const title = `${shard === null ? "" : `Shard ${shard}: `}Flushed ${text} at ${when}`;
+  const title = `${shard === null ? "" : `Shard ${shard}: `}Flushed ${text}. The flush was at ${when}`;
   const step = { advice: capitalized(advice) + (command ? ":" : "."), command };
   return keyed(`${shard} ${time_ms}`,
     notice(is_alarming ? "warning" : "note", title, ...advise([step])));
