@@ -64,17 +64,21 @@ impl Overview {
         let mut events: BTreeMap<u64, Event> = BTreeMap::new();
         for (rank, line) in self.view.numbered("health_flush").enumerate() {
             let number = |name| part(line, name).parse::<u64>().ok();
-            let flush = Flush {
+            let mut flush = Flush {
                 database: part(line, "db").parse().ok()?,
                 kind: FlushKind::parse(part(line, "kind")).unwrap_or_default(),
                 time_ms: number("time")?,
                 index: number("index")?,
                 keys: number("keys")?,
+                volatile: number("expires").unwrap_or(0),
                 is_cache: part(line, "cache") == "yes",
                 is_refilled: part(line, "refilled") == "yes",
                 user: part(line, "user").to_owned(),
-                ..Flush::default()
             };
+            // The cluster notes a refill only with a later write, which may not follow an undo.
+            let now = self.view.text(&format!("db{}", flush.database));
+            let [keys, volatile] = ["keys", "expires"].map(|it| part(now, it).parse().unwrap_or(0));
+            flush.is_refilled |= flush.is_refilled_by(keys, volatile);
             let event = Event { rank, age_seconds: number("age_seconds")?, ..Event::default() };
             events.entry(flush.index).or_insert(event).flushes.push(flush);
         }

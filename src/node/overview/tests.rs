@@ -544,6 +544,8 @@ fn a_flush_of_another_shard_is_an_alarm_and_no_skew() {
         ("age_seconds=9,refilled=no", Some("data was flushed 9s ago"), false),
         ("age_seconds=90000,refilled=no", None, false),
         ("age_seconds=9,refilled=yes", None, true),
+        ("age_seconds=9,refilled=no\ndb0:keys=9,expires=0", None, true),
+        ("age_seconds=9,refilled=no\ndb0:keys=9,expires=9", Some("data was flushed 9s ago"), false),
     ] {
         let flush = format!("health_flush1:db=0,index=8,time=1,keys=9,{rest}");
         let second = shard(2, &format!("mem_logical:0\nmem_bound:100\n{flush}"));

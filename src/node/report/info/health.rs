@@ -143,6 +143,7 @@ fn flushes(EngineReport { history, flushes, .. }: &EngineReport, view: &NodeView
             ("cache", flush.is_cache),
             ("refilled", flush.is_refilled),
             ("user", flush.user.as_str()),
+            ("expires", flush.volatile),
         ];
         (format!("health_flush{number}"), record.into())
     };
