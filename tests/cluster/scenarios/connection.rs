@@ -33,6 +33,7 @@ struct Origin {
     node: usize,
     outage: u64,
     overflow: u64,
+    long_script: u64,
 }
 
 impl Origin {
@@ -53,6 +54,8 @@ impl Origin {
     fn refused(&self, error: &str) -> Failure {
         if self.was_hit() && OUTAGE_ERRORS.iter().any(|code| error.contains(code))
             || self.endpoints.overflow.was_active_since(self.overflow) && error.contains("OOM ")
+            || self.endpoints.long_script.was_active_since(self.long_script)
+                && error.contains("LOADING this node is too far behind")
         {
             return Failure::Interrupted;
         }
@@ -79,7 +82,9 @@ impl Connection {
         database: u8,
     ) -> Outcome<Self> {
         let (outage, overflow) = (endpoints.outages[node].mark(), endpoints.overflow.mark());
-        let origin = Origin { endpoints: Arc::clone(endpoints), node, outage, overflow };
+        let long_script = endpoints.long_script.mark();
+        let origin =
+            Origin { endpoints: Arc::clone(endpoints), node, outage, overflow, long_script };
         let stream = origin.dial().map_err(|error| origin.broken(&error))?;
         let mut connection = Self { stream: BufReader::with_capacity(32 << 10, stream), origin };
         let version = endpoints.password_version.read().unwrap();
@@ -90,8 +95,12 @@ impl Connection {
 
     /// Whether it has outlived a disturbance, which must not excuse its errors for ever.
     pub fn is_outdated(&self) -> bool {
-        let Origin { endpoints, node, outage, overflow, .. } = &self.origin;
-        let marks = [(&endpoints.outages[*node], *outage), (&endpoints.overflow, *overflow)];
+        let Origin { endpoints, node, outage, overflow, long_script } = &self.origin;
+        let marks = [
+            (&endpoints.outages[*node], *outage),
+            (&endpoints.overflow, *overflow),
+            (&endpoints.long_script, *long_script),
+        ];
         marks.iter().any(|(it, mark)| !it.is_active() && it.was_active_since(*mark))
     }
 

@@ -56,6 +56,9 @@ pub struct Endpoints {
     pub outages: Vec<Disturbance>,
     /// While a store has more data than it can hold, so that any server would refuse writes.
     pub overflow: Disturbance,
+    /// While each node runs a script for seconds. One that gets less CPU time than the others is
+    /// then far behind them, and says so.
+    pub long_script: Disturbance,
     /// While an event writes as much as the cluster takes.
     pub flood: Disturbance,
     /// While writers are paced by a join that takes about as long as a slow client's transfer.
@@ -74,6 +77,7 @@ impl Endpoints {
             is_cache,
             password_version: RwLock::default(),
             overflow: Disturbance::default(),
+            long_script: Disturbance::default(),
             flood: Disturbance::default(),
             narrow_join: Disturbance::default(),
             full_stop: Disturbance::default(),

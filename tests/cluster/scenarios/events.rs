@@ -219,8 +219,11 @@ fn run_away_in_a_script(fleet: &mut Fleet, rng: &mut Rng) {
     let mut client = Connection::open(&fleet.endpoints, node, User::Application, CACHED).unwrap();
     // On a busy machine, the script runs for so long that other clients would rightly get -BUSY.
     fleet.call_all("CONFIG SET busy-reply-threshold 0");
+    fleet.endpoints.long_script.begin();
     client.send(&report::command("runaway", 15_000_000)).unwrap();
     let reply = client.receive_any().unwrap().text();
+    fleet.wait_for_redundancy();
+    fleet.endpoints.long_script.end();
     fleet.call_all("CONFIG SET busy-reply-threshold 5000");
     if !reply.contains("it needs too much memory") {
         fleet.deviates(&format!("the runaway script has replied {reply}"));
