@@ -47,7 +47,7 @@ impl Data {
     }
 
     /// Writes until the store refuses a key although all of its values are compressed.
-    fn fill(&mut self, client: &mut Client) {
+    fn fill(&mut self, client: &mut Client, bytes_min: u64) {
         for first in (0..).step_by(PIPELINE) {
             let write = |number| {
                 let (key, value) = (format!("k{number}"), self.value(number));
@@ -65,11 +65,14 @@ impl Data {
                 }
             }
             if self.held.len() == before {
-                let mut compressed = || client.number::<usize>("compressed_values");
-                if compressed() == before {
+                let is_swept = |it: &mut Client| it.number::<usize>("compressed_values") == before;
+                if is_swept(client) && client.number::<u64>("used_memory") > bytes_min {
                     return;
                 }
-                wait::until_count("compression", before, compressed);
+                // Memory may be short until the holes that compression leaves are defragmented.
+                wait::until_true("room, or compression", LONG, || {
+                    client.call("SET probe 1 XX") == Value::Null || is_swept(client)
+                });
             }
         }
     }
@@ -148,7 +151,7 @@ fn it_survives_a_replacement_a_cold_start_a_flush_and_the_removal_of_its_shard()
     store.confine(0, 0..NODES);
     store.shards.shards[0].iter().for_each(Node::wait_for_level);
     let mut data = Data::new();
-    data.fill(&mut store.shards.shards[0].client(0));
+    data.fill(&mut store.shards.shards[0].client(0), (megabytes / 2) << 20);
     store.check("full", &data, (0, 0));
 
     let leader = store.shards.shards[0].leader();
