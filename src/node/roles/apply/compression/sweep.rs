@@ -282,7 +282,7 @@ impl Database {
                 || it.is_short() && keys > RETRAINING_FACTOR * self.keys_at_training
         });
         // By now, a cache has lost most values with older dictionaries. A store may have kept too
-        // many to move them, and then goes on with its current one.
+        // many to move them, and then continues with its current one.
         let has_previous = keyspace.needs_previous_dictionary(database);
         let is_stale = is_due && (!has_previous || keyspace.can_retire_dictionaries(database));
         let takes_previous = is_stale && has_previous;
