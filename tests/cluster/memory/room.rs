@@ -45,7 +45,8 @@ fn fill(client: &mut Client, prefix: &str, bytes: usize, len: usize) {
     for batch in 0..bytes.div_ceil(MB) {
         let write = |key| format!("SETRANGE {prefix}:{batch}:{key} {len} x");
         let replies = client.pipeline(&Vec::from_iter((0..MB / len).map(write))).unwrap();
-        assert_eq!(replies.iter().find(|it| matches!(it, Value::Error(_))), None);
+        let error = replies.iter().find(|it| matches!(it, Value::Error(_)));
+        assert_eq!(error, None, "{prefix}:{batch}: {}", client.call("INFO memory").text());
     }
 }
 
@@ -148,11 +149,14 @@ fn large_results_abort_only_the_first_attempt_of_a_backup() {
         assert_eq!(client.call("DEL large"), Value::Integer(1));
     };
     grow();
-    node.wait_for("mem_bound", &bound.to_string());
-    let completes = [false, true].map(|is_smaller| {
-        let size = || node.number::<usize>("mem_bound");
-        fill(&mut node.client(), &is_smaller.to_string(), bound / 2, 20_000);
-        wait::until_true("its size", LONG, || size() / MB == [170, 127][usize::from(is_smaller)]);
+    let mut rounds = 0..;
+    let completes = [170, 127].map(|megabytes| {
+        // After a shortage, a cache regains its bound only as it fills.
+        wait::until_true("a full cache of that size", LONG, || {
+            fill(&mut node.client(), &rounds.next().unwrap().to_string(), 4 * MB, 20_000);
+            let [bound, used] = ["mem_bound", "used_memory"].map(|it| node.number::<usize>(it));
+            bound / MB == megabytes && used + 4 * MB > bound
+        });
         let (mut reader, mut file) = (node.client(), vec![0; 100]);
         assert_eq!(reader.call("REPLCONF capa eof rdb-only 1"), Value::ok());
         reader.send_command("SYNC");
