@@ -118,7 +118,8 @@ pub(crate) enum Feature {
     SkippedPatterns,
     /// A batch can chain a client's writes to its blocking command, and skips them if that blocks.
     Chains,
-    /// A script may start with a list move or the renewal of a lock while the store is full.
+    /// A script may start with a list move or the renewal of a lock while the store is full, and a
+    /// transaction may then add as much as it has removed.
     Draining,
 }
 

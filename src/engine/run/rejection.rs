@@ -53,7 +53,9 @@ impl Context<'_> {
         if is_unit(command) {
             return false;
         }
-        let growth_refusal = self.keyspace.growth_refusal();
+        let queued = rest.clone().take(command.group.unwrap_or(0) as usize);
+        let growth_refusal =
+            self.keyspace.growth_refusal().filter(|_| !self.may_drain(queued.clone()));
         let reason_of = |command: &Command<'_>| {
             // An arity error takes precedence.
             let (spec, arguments) = resolve(spec(command.id), &command.arguments).ok()?;
@@ -69,10 +71,7 @@ impl Context<'_> {
         };
         let error = match command.group {
             None => reason_of(command),
-            Some(count) => {
-                let mut queued = rest.clone().take(count as usize);
-                queued.find_map(|queued| reason_of(&queued)).map(|reason| reason.aborting_exec())
-            }
+            Some(_) => queued.clone().find_map(|it| reason_of(&it)).map(|it| it.aborting_exec()),
         };
         let Some(error) = error else { return false };
         self.reject(command, rest, &error);

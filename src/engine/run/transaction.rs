@@ -1,18 +1,19 @@
 //! Runs EXEC with its queued commands, and rolls them back if they exceed their memory budget.
-//! A cache then makes room, and runs them again.
+//! A cache then makes room, and runs them again. In a full store, the budget allows no growth.
 
 use super::is_unit;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::work::{Scope, Work};
 use crate::engine::command::batch::{Caller, Command};
 use crate::engine::command::demand::Demand;
-use crate::engine::command::{State, spec, traits};
+use crate::engine::command::{Flags, KeyAccess, State, resolve, spec, traits};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::compress::expands;
 use crate::engine::handlers::context::budget::retry::Retry;
 use crate::engine::handlers::context::budget::{Budget, growth_bound};
 use crate::engine::handlers::context::dispatch::propagate;
 use crate::engine::handlers::context::rollback::Failure;
+use crate::level::Feature;
 
 impl Context<'_> {
     /// Runs a transaction unless a watched key has changed. Either way, the session's watches are
@@ -44,7 +45,11 @@ impl Context<'_> {
         self.reply.unbounded(|reply| reply.array(count as usize));
         self.request.work.scope = Scope::Transaction;
         let measured = exec.caller.filter(|_| self.may_reply_too_much(ahead.clone()));
-        let budget = self.transaction_budget(ahead.clone());
+        let mut budget = self.transaction_budget(ahead.clone());
+        let is_draining = self.keyspace.rejects_growth() && ahead.clone().any(|it| may_grow(&it));
+        if is_draining {
+            budget.forbid_growth();
+        }
         if measured.is_none() && self.certainly_fits(ahead.clone(), budget) {
             for command in commands {
                 self.run_queued(&command);
@@ -53,10 +58,29 @@ impl Context<'_> {
         } else if let Err(error) =
             self.run_with_checkpoint((commands, ahead), measured, budget, session.is_some())
         {
+            let is_refused = is_draining && error.is_over_budget();
+            let error = self.keyspace.growth_refusal().filter(|_| is_refused).unwrap_or(error);
             self.reply.truncate(start);
             self.fail(exec, &error.aborting_exec());
         }
         self.local.stats.end_group(began, exec);
+    }
+
+    /// Whether a full store tries a transaction that also adds data. Redis does not, so a worker
+    /// that counts the jobs that it takes can never drain a full queue there.
+    pub(super) fn may_drain<'b>(
+        &self,
+        commands: impl Iterator<Item = Command<'b>> + Clone,
+    ) -> bool {
+        let removes = |it: Command<'_>| {
+            !spec(it.id).for_each_key_spec(|key| {
+                !key.access.is_some_and(|access| access.contains(KeyAccess::DELETE))
+            })
+        };
+        self.level.has(Feature::Draining)
+            && !self.keyspace.can_make_room()
+            && commands.clone().any(|it| !may_grow(&it) && removes(it))
+            && commands.clone().all(|it| is_undone(&it))
     }
 
     /// Whether the commands cannot exceed the budget, and so need no undo log. That is the usual
@@ -167,6 +191,11 @@ impl Context<'_> {
         self.run_timed(command);
         (self.database, self.session, self.request.caller, self.request.command) = outer;
     }
+}
+
+fn may_grow(command: &Command<'_>) -> bool {
+    resolve(spec(command.id), &command.arguments)
+        .is_ok_and(|it| it.0.flags.contains(Flags::DENYOOM))
 }
 
 /// Whether a rollback takes back all that the command has done, so that it may run twice.

@@ -171,6 +171,11 @@ impl Budget {
         Self { held_bytes_max: self.held_bytes_max.max(whole), ..self }
     }
 
+    /// From now on, the request may add only as much as it has removed.
+    pub(crate) fn forbid_growth(&mut self) {
+        (self.data_bytes_max, self.drain_bytes) = (self.start_bytes, 0);
+    }
+
     /// As in Redis, the first write decides whether a request may go on in a full store.
     #[inline]
     pub(crate) fn on_write(&mut self, spec: &CommandSpec, level: Level) {

@@ -403,6 +403,32 @@ fn workers_can_drain_a_full_store_but_not_grow_it_without_end() {
 }
 
 #[test]
+fn a_transaction_may_add_to_a_full_store_what_it_has_removed() {
+    let mut engine = engine();
+    report(&mut engine, 1, 256, false);
+    let fill = "for i = 1, 20 do redis.call('RPUSH', 'jobs', i .. ('x'):rep(1e6)) end";
+    assert_eq!(eval(&mut engine, fill), "$-1\r\n");
+    check_all(&mut engine, &[("SET small x", OK), ("RAFT.SETTING SET maxmemory 10mb", OK)]);
+    let (before, refusal) = (keys(&engine), error(&CommandError::OutOfMemory.aborting_exec()));
+    for refused in [
+        ["SET small y", "EXPIRE small 100"],
+        ["LPOP nothing", "INCR taken"],
+        ["DEL small", "SETRANGE small 1000 x"],
+        ["LPOP jobs", "SETRANGE large 2000000 x"],
+    ] {
+        assert_eq!(exec(&mut engine, &refused), refusal, "{refused:?}");
+        assert_eq!(keys(&engine), before);
+    }
+    for taken in 1..=20 {
+        let reply = exec(&mut engine, &["LPOP jobs", "INCR taken"]);
+        assert!(
+            reply.len() > 1_000_000 && reply.ends_with(&format!(":{taken}\r\n")),
+            "{reply:.99}"
+        );
+    }
+}
+
+#[test]
 fn a_pop_whose_reply_might_not_fit_removes_nothing() {
     let mut engine = engine();
     let fill = "for i = 1, 100 do
