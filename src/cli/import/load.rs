@@ -1,5 +1,5 @@
 //! Imports or restores RDB files. They are read completely before the first write, so a file that
-//! is corrupt or too large changes nothing.
+//! is corrupt or too large, or has a key that the user may not write, changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,9 +9,10 @@ use super::compare::{Comparison, SAMPLE_KEYS};
 use super::dictionaries::Carriers;
 use super::files::{Metadata, RdbFile, Visit, has_expiring_elements};
 use super::options::{Compare, Existing, ImportTask, Selection};
+use super::permissions;
 use super::preflight::{self, Inventory, Way, check_database};
 use super::store::{BATCH_KEYS, KeySet, Scratch, Store, items, key_counts, number, quote, total};
-use super::writer::{TEMPORARY_PREFIX, Writer};
+use super::writer::{TEMPORARY_PREFIX, Writer, temporary_name};
 use crate::base::glob::glob_match;
 use crate::cli::job::{Error, Result, count};
 use crate::cli::shard::ranges;
@@ -195,6 +196,8 @@ pub(crate) struct Plan {
     omissions: Vec<String>,
     /// The dictionaries that the shards would get.
     carriers: Carriers,
+    /// The user may be denied some keys.
+    is_restricted: bool,
 }
 
 /// A key that has been decoded.
@@ -203,6 +206,8 @@ struct Measured {
     key: Vec<u8>,
     bytes: u64,
     can_expire: bool,
+    /// It is built under a temporary name.
+    has_parts: bool,
 }
 
 impl Plan {
@@ -213,6 +218,7 @@ impl Plan {
     ) -> Result<Self> {
         let (mut plan, databases) = (Self::default(), target.databases());
         (plan.inventory.layout, plan.carriers) = (target.layout, Carriers::of(target)?);
+        plan.is_restricted = !permissions::are_unrestricted(target)?;
         // In an empty cluster, no key needs to be looked up.
         let is_empty = existing == Existing::Flush || key_counts(&target.infos()?).is_empty();
         let existing = if is_empty { Existing::Flush } else { existing };
@@ -246,7 +252,8 @@ impl Plan {
                     plan.add_keys(target, &std::mem::take(&mut batch), existing)?;
                 }
                 let can_expire = part.deadline_ms.is_some() || has_expiring_elements(&part);
-                batch.push(Measured { database, key: part.key, bytes, can_expire });
+                let (key, has_parts) = (part.key, part.goes_on);
+                batch.push(Measured { database, key, bytes, can_expire, has_parts });
                 Ok(())
             })?;
             plan.add_keys(target, &batch, existing)?;
@@ -308,6 +315,11 @@ impl Plan {
         keys: &[Measured],
         existing: Existing,
     ) -> Result {
+        if let Some(first) = keys.first().filter(|_| self.is_restricted) {
+            let temporary = keys.iter().filter(|it| it.has_parts).map(|it| temporary_name(&it.key));
+            let names = keys.iter().map(|it| Ok(it.key.clone())).chain(temporary);
+            permissions::check(target, first.database, &names.collect::<Result<Vec<_>>>()?)?;
+        }
         let sizes = match keys.first().filter(|_| existing != Existing::Flush) {
             Some(first) => {
                 let names: Vec<_> = keys.iter().map(|it| it.key.clone()).collect();
@@ -315,7 +327,7 @@ impl Plan {
             }
             None => vec![Reply::Nil; keys.len()],
         };
-        for (Measured { database, key, bytes, can_expire }, old) in keys.iter().zip(sizes) {
+        for (Measured { database, key, bytes, can_expire, .. }, old) in keys.iter().zip(sizes) {
             if let Reply::Error(why) = old {
                 return Err(Error::Failed(format!("cannot look up key {}: {why}", quote(key))));
             }

@@ -10,6 +10,7 @@
 //! | `load` | Importing or restoring RDB files |
 //! | `backups` | Finding and choosing backups |
 //! | `preflight`, `access` | Checking the data and the nodes' connection beforehand |
+//! | `permissions` | Checking that the user may write the keys of the files |
 //! | `settings` | Listing the settings in which the cluster differs from a server |
 //! | `verify`, `compare` | Checking that a server has not changed, and that the copy is complete |
 //! | `census`, `age` | Which databases a server has, and whether a file is current |
@@ -35,6 +36,7 @@ pub(crate) mod files;
 mod follow;
 pub(crate) mod load;
 pub(crate) mod options;
+mod permissions;
 pub(crate) mod preflight;
 mod scan;
 mod settings;

@@ -260,9 +260,7 @@ impl<'t, 'a> Writer<'t, 'a> {
         if self.replaces && self.deletes_first {
             call("UNLINK")?;
         }
-        let (id, tag) = (random_id()?, TAGS[usize::from(key_slot(key))]);
-        let name = format!("{TEMPORARY_PREFIX}{id:032x}{{{tag}}}").into_bytes();
-        self.temporary = Some(Temporary { name, deadline: MISSING });
+        self.temporary = Some(Temporary { name: temporary_name(key)?, deadline: MISSING });
         Ok(())
     }
 
@@ -332,6 +330,12 @@ impl Drop for Writer<'_, '_> {
     fn drop(&mut self) {
         self.target.console.end_progress();
     }
+}
+
+/// A new name in the slot of `key`.
+pub(super) fn temporary_name(key: &[u8]) -> Result<Vec<u8>> {
+    let (id, tag) = (random_id()?, TAGS[usize::from(key_slot(key))]);
+    Ok(format!("{TEMPORARY_PREFIX}{id:032x}{{{tag}}}").into_bytes())
 }
 
 fn vanished(key: &[u8]) -> Error {

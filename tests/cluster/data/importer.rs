@@ -251,6 +251,40 @@ fn a_restore_asks_before_it_changes_a_cluster_that_has_keys() {
 }
 
 #[test]
+fn a_restore_changes_nothing_unless_its_user_may_write_every_key() {
+    let (cluster, folder) = (single(""), Scratch::folder("backups"));
+    let client = &mut cluster.client(0);
+    send(client, "SET a 1;SELECT 1;SET b 2;SELECT 2");
+    repeat(client, 600, 1000, "RPUSH large #");
+    run(&cluster, &format!("backup {folder}"), true, "3 keys");
+    let restore = |rules: &str, options: &str, succeeds, part| {
+        send(&mut cluster.client(0), &format!("ACL SETUSER u reset on >pw +@all {rules}"));
+        run(&cluster, &format!("restore {folder} --user u -a pw {options}"), succeeds, part);
+    };
+    let keys = || cluster.client(0).call("INFO keyspace").text().matches("keys=").count();
+    for (options, present) in [("-y", 0), ("-y --flush", 1), ("-y --keep-existing", 1)] {
+        send(client, if present == 0 { "FLUSHALL" } else { "FLUSHALL;SET other v" });
+        for (rules, why) in [
+            ("~a", "cannot write key 'b': NOPERM"),
+            ("~a %R~*", "cannot write key 'b': NOPERM"),
+            ("~a ~b ~large", "cannot write key 'mayfly-partial-key:"),
+            ("~* -restore", "cannot write key 'a': NOPERM"),
+            ("~* db=0", "NOPERM"),
+        ] {
+            restore(rules, options, false, why);
+            assert_eq!((keys(), send(client, "DBSIZE")), (present, present.to_string()), "{rules}");
+        }
+    }
+    restore("~a", "-y --match a", true, "Restored 1 key.");
+    restore("~a ~b ~large ~mayfly-partial-key:* -acl", "-y", true, "Restored 3 keys.");
+    // Only a restricted user pays for the check.
+    send(client, "FLUSHALL;CONFIG RESETSTAT");
+    restore("~*", "-y --match [ab]", true, "Restored 2 keys.");
+    let stats = client.call("INFO commandstats").text();
+    assert!(stats.contains("cmdstat_restore:calls=2,"), "{stats}");
+}
+
+#[test]
 fn a_flushed_database_is_named_and_does_not_stop_the_restore_of_another() {
     let (cluster, folder) = (single(""), Scratch::folder("backups"));
     let client = &mut cluster.client(0);
