@@ -12,7 +12,7 @@ use crate::engine::export::rdb::backup::{MANIFEST, Manifest};
 use crate::engine::export::rdb::file::{
     Feed, FileError, FileReader, Item, Part, SHARD_SLOTS, SPREAD_DATABASES,
 };
-use crate::shard::{ByteSet, Layout, SlotSet};
+use crate::shard::{ByteSet, Layout, SLOT_COUNT, SlotSet};
 
 const READ_BYTES: usize = 256 << 10;
 
@@ -114,10 +114,12 @@ fn read(
     visit: Visit<'_>,
 ) -> Result<std::result::Result<Metadata, FileError<io::Error>>> {
     let (mut found, mut held, mut layout) = (Metadata::default(), None, Layout::default());
+    let skips_slots = slots.len() < SLOT_COUNT.into();
     loop {
         match reader.next_item() {
             Ok(Item::Part(part))
-                if !slots.contains(layout.imported_slot(part.database, &part.key)) => {}
+                if skips_slots
+                    && !slots.contains(layout.imported_slot(part.database, &part.key)) => {}
             Ok(Item::Part(part)) => {
                 let starts_key = !part.goes_on;
                 held.replace(part).map_or(Ok(()), |previous| visit(previous, starts_key))?;
