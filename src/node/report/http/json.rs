@@ -38,10 +38,10 @@ fn numbers_and_records_keep_their_type_and_the_rest_are_strings() {
         ("b", Value::Float { value: 0.5, decimals: 2 }),
         ("c", Value::Flag(true)),
         ("d", Value::Text("7\n".to_owned())),
-        ("e", Value::Record(vec![("keys".to_owned(), Value::Integer(2))])),
+        ("e", Value::Record(vec![("keys".into(), Value::Integer(2))])),
         ("f", Value::Record(Vec::new())),
     ];
-    let info = Sections(vec![("CPU", values.map(|(name, it)| (name.to_owned(), it)).into())]);
+    let info = Sections(vec![("CPU", values.map(|(name, it)| (name.into(), it)).into())]);
     let expected = r#"{"cpu":{"a":-1,"b":0.50,"c":"yes","d":"7 ","e":{"keys":2},"f":""}}"#;
     assert_eq!(sections(&info).line().trim_end(), expected);
 }

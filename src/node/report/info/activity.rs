@@ -92,7 +92,7 @@ pub(crate) fn section(lists: &[List], view: &NodeView<'_>) -> (&'static str, Fie
                 log.iter().take(ROWS_MAX).map(|entry| slow(entry, view.unix_ms / 1000)).collect()
             }
         };
-        let names = (0..).map(|number| format!("{}{number}", list.field()));
+        let names = (0..).map(|number| format!("{}{number}", list.field()).into());
         fields.extend(names.zip(rows.into_iter().map(Into::into)));
     }
     ("Activity", fields)

@@ -99,7 +99,7 @@ fn occasional(NodeView { shared, settings, now_ms, .. }: &NodeView<'_>) -> Field
             ("seconds_left", Value::optional(join.seconds_left)),
             ("paced_ms", join.paced_ms),
         ];
-        all.push((format!("health_transfer{number}"), record.into()));
+        all.push((format!("health_transfer{number}").into(), record.into()));
     }
     if shared.lifecycle.state() == NodeState::Joining {
         all.extend(fields![("health_joins_through", shared.lifecycle.join_addresses().join(" "))]);
@@ -108,7 +108,7 @@ fn occasional(NodeView { shared, settings, now_ms, .. }: &NodeView<'_>) -> Field
     }
     for (number, (name, own, cluster)) in (1..).zip(settings.conflicts()) {
         let record = fields![("name", name), ("configured", own), ("cluster", cluster),];
-        all.push((format!("health_setting_conflict{number}"), record.into()));
+        all.push((format!("health_setting_conflict{number}").into(), record.into()));
     }
     all
 }
@@ -145,7 +145,7 @@ fn flushes(EngineReport { history, flushes, .. }: &EngineReport, view: &NodeView
             ("user", flush.user.as_str()),
             ("expires", flush.volatile),
         ];
-        (format!("health_flush{number}"), record.into())
+        (format!("health_flush{number}").into(), record.into())
     };
     (1..=FLUSHES_MAX).zip(recent).map(field).collect()
 }
@@ -163,7 +163,9 @@ fn backups(view: &NodeView<'_>) -> Fields {
         ("health_backup_silent_seconds", silence.as_secs()),
         ("health_backup_schedules", schedules),
     ]);
-    all.extend(known.inventory().fields().into_iter().map(|(name, text)| (name, text.into())));
+    all.extend(
+        known.inventory().fields().into_iter().map(|(name, text)| (name.into(), text.into())),
+    );
     let occasional = [
         ("health_peers", known.peers.join(" ")),
         ("health_backup_error", known.failure().unwrap_or_default()),
@@ -173,7 +175,7 @@ fn backups(view: &NodeView<'_>) -> Fields {
     ];
     for (name, text) in occasional.into_iter().filter(|it| !it.1.is_empty()) {
         // Clients take a value with `=` for a record.
-        all.push((name.to_owned(), text.replace(['=', '\r', '\n'], " ").into()));
+        all.push((name.into(), text.replace(['=', '\r', '\n'], " ").into()));
     }
     all
 }
@@ -229,15 +231,17 @@ fn entries_behind(raft: &RaftReport, engine: &EngineReport) -> Fields {
     let others = status.peers.iter();
     let others = others.map(|it| (it.id, status.last_index.0.saturating_sub(it.match_index.0)));
     let all = std::iter::once(own).chain(others);
-    all.map(|(id, entries)| (id.to_string(), entries.into())).collect()
+    all.map(|(id, entries)| (id.to_string().into(), entries.into())).collect()
 }
 
 fn lag_ms(raft: &RaftReport) -> Fields {
-    assessments(raft).map(|it| (it.id.to_string(), it.lag_ms.into())).collect()
+    assessments(raft).map(|it| (it.id.to_string().into(), it.lag_ms.into())).collect()
 }
 
 fn slow_members(raft: &RaftReport) -> Fields {
-    assessments(raft).filter_map(|it| Some((it.id.to_string(), it.lacks?.name().into()))).collect()
+    assessments(raft)
+        .filter_map(|it| Some((it.id.to_string().into(), it.lacks?.name().into())))
+        .collect()
 }
 
 /// To a follower with a slow link, the others seem to lag, so only the leader reports on them.
@@ -250,13 +254,13 @@ fn assessments(raft: &RaftReport) -> impl Iterator<Item = &Assessment> {
 }
 
 fn voters_gone(raft: &RaftReport) -> Fields {
-    let part = |voter: &Member| (voter.id.to_string(), voter.client_address.as_str().into());
+    let part = |voter: &Member| (voter.id.to_string().into(), voter.client_address.as_str().into());
     raft.voters_gone().map(part).collect()
 }
 
 pub(crate) fn timeline(&Sources { view, .. }: &Sources<'_>) -> Fields {
     let mut all = fields![("timeline_now_ms", view.now_ms)];
     let recorded = view.shared.observed.sampling.timeline();
-    all.extend(recorded.iter().map(|(name, text)| (name.clone(), text.as_str().into())));
+    all.extend(recorded.iter().map(|(name, text)| (name.clone().into(), text.as_str().into())));
     all
 }

@@ -116,7 +116,8 @@ fn compression(sources: &Sources<'_>) -> Fields {
 /// The use and size of each pool, and the live bytes that belong to none.
 fn pools(ledger: &Ledger) -> Fields {
     let pool = |pool: Pool| {
-        let field = |suffix, value: Value| (["mem_pool_", pool.name(), suffix].concat(), value);
+        let field =
+            |suffix, value: Value| (["mem_pool_", pool.name(), suffix].concat().into(), value);
         [field("", ledger.used(pool).into()), field("_size", ledger.pools().size(pool).into())]
     };
     let totals = fields![

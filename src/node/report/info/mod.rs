@@ -28,7 +28,7 @@ pub(crate) use self::members::run_id;
 pub(crate) use self::memory::{Usage, human};
 pub(crate) use self::raft::{has_quorum, raft_info};
 pub(crate) use self::statistics::counted;
-pub(crate) use self::value::{Fields, Value};
+pub(crate) use self::value::{Fields, Name, Value};
 pub(crate) use self::view::NodeView;
 pub(crate) use crate::base::address::host_and_port;
 use crate::node::overview::{FIELD_BYTES, Info};

@@ -16,9 +16,11 @@ pub(crate) fn section(is_visible: bool, view: &NodeView<'_>) -> (&'static str, F
                 ("prefixes_age_ms", found.age_ms()),
                 ("prefixes_estimated", table.is_estimate),
             ];
-            fields.extend((0..).map(|at| format!("prefix{at}")).zip(table.rows.iter().map(row)));
+            fields.extend(
+                (0..).map(|at| format!("prefix{at}").into()).zip(table.rows.iter().map(row)),
+            );
             let other = table.other.map(|it| Value::Record(parts(it)));
-            fields.extend(other.map(|it| ("prefixes_other".to_owned(), it)));
+            fields.extend(other.map(|it| ("prefixes_other".into(), it)));
             fields
         }
     };
@@ -31,7 +33,7 @@ fn row(row: &Row) -> Value {
 }
 
 fn parts(totals: Totals) -> Fields {
-    let known = |(name, number): (&str, Option<u64>)| Some((name.to_owned(), number?.into()));
-    let skipped = totals.skipped_parts().map(|(name, bytes)| (name, bytes.into()));
+    let known = |(name, number): (&'static str, Option<u64>)| Some((name.into(), number?.into()));
+    let skipped = totals.skipped_parts().map(|(name, bytes)| (name.into(), bytes.into()));
     totals.parts().into_iter().filter_map(known).chain(skipped).collect()
 }

@@ -38,7 +38,7 @@ pub(crate) fn raft_info(raft: &RaftReport, engine: &EngineReport, view: &NodeVie
         ("Links", links(raft, engine)),
     ]);
     for (name, _) in sections.0.iter_mut().flat_map(|(_, fields)| fields) {
-        *name = name.strip_prefix("raft_").unwrap_or(name).to_owned();
+        *name = name.strip_prefix("raft_").unwrap_or(name).to_owned().into();
     }
     sections.to_text()
 }
@@ -73,7 +73,7 @@ fn general(raft: &RaftReport, engine: &EngineReport, view: &NodeView<'_>) -> Fie
         let others = status.configuration.members.iter().filter(|member| member.id != status.id);
         for (number, member) in others.enumerate() {
             all.push((
-                format!("raft_node{}", number + 1),
+                format!("raft_node{}", number + 1).into(),
                 member_record(member, status, raft, view),
             ));
         }

@@ -20,20 +20,20 @@ pub(crate) fn fields(raft: &RaftReport, status: &RaftStatus) -> Fields {
     if let Some(lost) = &raft.lost_quorum {
         all.extend(fields![("raft_last_log_id", lost.last.to_string())]);
         for (number, slot) in lost.slots.iter().enumerate() {
-            all.push((format!("raft_slot{}", number + 1), voter_record(slot)));
+            all.push((format!("raft_slot{}", number + 1).into(), voter_record(slot)));
         }
     }
     all
 }
 
 /// Empty unless a request has crashed nodes.
-pub(crate) fn quarantine(quarantine: &Quarantine) -> impl Iterator<Item = (String, Value)> {
-    let paused = quarantine.pauses_writes.then(|| ("raft_writes_paused".to_owned(), true.into()));
+pub(crate) fn quarantine(quarantine: &Quarantine) -> impl Iterator<Item = (super::Name, Value)> {
+    let paused = quarantine.pauses_writes.then(|| ("raft_writes_paused".into(), true.into()));
     let requests = (1..).zip(&quarantine.requests).map(|(number, request)| {
         // Clients split a record at these two characters.
         let summary = request.summary.replace(',', "\\x2c").replace('=', "\\x3d");
         let record = fields![("id", format!("{:016x}", request.id)), ("request", summary)];
-        (format!("raft_quarantined{number}"), record.into())
+        (format!("raft_quarantined{number}").into(), record.into())
     });
     paused.into_iter().chain(requests)
 }

@@ -32,12 +32,12 @@ pub(crate) fn fields(&Sources { raft, engine, view, .. }: &Sources<'_>) -> Field
             ("offset", replica.match_index),
             ("lag", view.seconds_since(heard_ms)),
         ];
-        all.push((format!("slave{number}"), record.into()));
+        all.push((format!("slave{number}").into(), record.into()));
     }
     // Redis replicas are not listed as `slave` fields, where a tool would mistake them for members
     // that can become leader.
     for (number, line) in engine.replicas.iter().enumerate() {
-        all.push((format!("export{number}"), line.as_str().into()));
+        all.push((format!("export{number}").into(), line.as_str().into()));
     }
     let source = import_source(view);
     match master {

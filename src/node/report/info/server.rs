@@ -132,7 +132,7 @@ pub(crate) fn persistence(sources: &Sources<'_>) -> Fields {
             ("tables", listing.tables),
             ("kind", listing.kind().name()),
         ];
-        all.push((format!("flushed_data{number}"), record.into()));
+        all.push((format!("flushed_data{number}").into(), record.into()));
     }
     all
 }
@@ -148,7 +148,7 @@ pub(crate) fn cpu(sources: &Sources<'_>) -> Fields {
         ("used_cpu_sys_main_thread", thread.system),
         ("used_cpu_user_main_thread", thread.user),
     ];
-    seconds.map(|(name, seconds)| (name.to_owned(), Value::float(seconds, 6))).into()
+    seconds.map(|(name, seconds)| (name.into(), Value::float(seconds, 6))).into()
 }
 
 pub(crate) fn cluster(sources: &Sources<'_>) -> Fields {
@@ -161,7 +161,7 @@ pub(super) fn modules(_: &Sources<'_>) -> Fields {
         let mut parts = fields![("name", module.name()), ("ver", Module::VERSION)];
         parts.extend(fields![("api", 1u8), ("filters", 0u8)]);
         parts.extend(fields![("usedby", "[]"), ("using", "[]"), ("options", "[]")]);
-        ("module".to_owned(), Value::Record(parts))
+        ("module".into(), Value::Record(parts))
     };
     describe::modules().iter().map(field).collect()
 }

@@ -218,7 +218,7 @@ fn traffic(bus: &Bus) -> Fields {
 }
 
 pub(super) fn numbered(prefix: &str, records: impl Iterator<Item = Fields>) -> Fields {
-    (1..).zip(records).map(|(number, it)| (format!("{prefix}{number}"), it.into())).collect()
+    (1..).zip(records).map(|(number, it)| (format!("{prefix}{number}").into(), it.into())).collect()
 }
 
 pub(super) fn ranges(slots: &SlotSet) -> String {

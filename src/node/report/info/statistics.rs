@@ -118,7 +118,7 @@ pub(super) fn commands(sources: &Sources<'_>) -> Fields {
             ("rejected_calls", stats.rejected),
             ("failed_calls", stats.failed),
         ];
-        (format!("cmdstat_{}", stat_name(slot)), record.into())
+        (format!("cmdstat_{}", stat_name(slot)).into(), record.into())
     };
     called.map(field).collect()
 }
@@ -128,8 +128,8 @@ pub(super) fn latencies(sources: &Sources<'_>) -> Fields {
     let wanted = percentiles(&wanted).expect("invariant: the setting was checked");
     let field = |(name, histogram): (String, &Histogram)| {
         let micros = |percent: f64| Value::float(histogram.percentile(percent) as f64 / 1000.0, 3);
-        let record = wanted.iter().map(|percent| (format!("p{percent}"), micros(*percent)));
-        (format!("latency_percentiles_usec_{name}"), Value::Record(record.collect()))
+        let record = wanted.iter().map(|percent| (format!("p{percent}").into(), micros(*percent)));
+        (format!("latency_percentiles_usec_{name}").into(), Value::Record(record.collect()))
     };
     sources.counted().timed().map(field).collect()
 }
@@ -138,7 +138,7 @@ pub(super) fn errors(sources: &Sources<'_>) -> Fields {
     let field = |(code, count): (&String, &u64)| {
         // Scripts can return any error code. Redis replaces the same characters.
         let code = code.replace(['#', ':'], "_");
-        (format!("errorstat_{code}"), fields![("count", *count)].into())
+        (format!("errorstat_{code}").into(), fields![("count", *count)].into())
     };
     sources.totals.errors.iter().map(field).collect()
 }
@@ -151,7 +151,7 @@ pub(super) fn keyspace(sources: &Sources<'_>) -> Fields {
             ("avg_ttl", database.mean_ttl_ms),
             ("subexpiry", database.expiring_hashes),
         ];
-        (format!("db{}", database.number), record.into())
+        (format!("db{}", database.number).into(), record.into())
     };
     sources.engine.databases.iter().map(field).collect()
 }
@@ -169,7 +169,7 @@ pub(super) fn databases(sources: &Sources<'_>) -> Fields {
             ("evicted_keys", stats.evicted),
             ("unevictable", stats.unevictable_bytes),
         ];
-        (format!("database{number}"), record.into())
+        (format!("database{number}").into(), record.into())
     };
     sources.engine.database_stats.iter().map(field).collect()
 }

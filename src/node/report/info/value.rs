@@ -1,14 +1,19 @@
 //! The typed value of an INFO field. [`fmt::Display`] gives its INFO text.
 
+use std::borrow::Cow;
 use std::fmt;
 
+/// Nearly all of INFO's hundreds of names are constants, which need no allocation.
+pub(crate) type Name = Cow<'static, str>;
+
 /// The fields of a section, or the parts of a record, in output order.
-pub(crate) type Fields = Vec<(String, Value)>;
+pub(crate) type Fields = Vec<(Name, Value)>;
 
 /// Builds [`Fields`] from `(name, value)` pairs whose values have different types.
 macro_rules! fields {
     ($(($name:expr, $value:expr)),* $(,)?) => {
-        vec![$((String::from($name), $crate::node::report::info::Value::from($value))),*]
+        vec![$(($crate::node::report::info::Name::from($name),
+            $crate::node::report::info::Value::from($value))),*]
     };
 }
 pub(super) use fields;
