@@ -110,10 +110,11 @@ fn binary(variable: &str, name: &str) -> Result<String> {
     }
     let (folder, profile) = own_build()?;
     let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/../Cargo.toml");
+    let config = concat!(env!("CARGO_MANIFEST_DIR"), "/../.cargo/config.toml");
     let arguments =
         format!("build --quiet --profile {profile} --package {name} --bin {name} --manifest-path");
     let mut arguments = words(&arguments);
-    arguments.push(manifest.to_owned());
+    arguments.extend([manifest, "--config", config].map(str::to_owned));
     run_tool("cargo", &arguments)?;
     let binary: PathBuf = folder.join(name);
     Ok(binary.to_string_lossy().into_owned())

@@ -6,6 +6,7 @@
 
 mod lua;
 
+use std::env::var_os;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -13,13 +14,30 @@ use std::process::Command;
 /// Number of commit hash digits shown.
 const DIGITS: usize = 9;
 
+/// The only way to configure aws-lc-sys's source of entropy: see `.cargo/config.toml`.
+const NO_JITTER: &str = "AWS_LC_SYS_NO_JITTER_ENTROPY";
+
 fn main() {
+    check_entropy();
     watch(Path::new("src"));
     lua::build();
     let version = env!("CARGO_PKG_VERSION");
     match commit_of_package().or_else(commit_of_checkout) {
         Some(commit) => println!("cargo::rustc-env=MAYFLY_VERSION={version} ({commit})"),
         None => println!("cargo::rustc-env=MAYFLY_VERSION={version}"),
+    }
+}
+
+/// Fails a build that has missed `.cargo/config.toml`, as `cargo install` does without `--path`.
+/// A program that uses the library configures AWS-LC for itself, and docs.rs builds no binary.
+fn check_entropy() {
+    println!("cargo::rerun-if-env-changed={NO_JITTER}");
+    let is_program = option_env!("CARGO_PRIMARY_PACKAGE").is_some() && var_os("DOCS_RS").is_none();
+    if is_program && var_os(NO_JITTER).is_none_or(|value| value != "1") {
+        println!(
+            "cargo::error=set {NO_JITTER}=1 and run cargo again: AWS-LC's default source of \
+             entropy, CPU jitter, can abort the server"
+        );
     }
 }
 

@@ -33,6 +33,8 @@ pub fn cargo(source: &Path, target: &Path, setting: &str) -> Command {
     command.args(["--config", &format!("profile.dev.package.mayfly.{setting}")]);
     command.env("CARGO_BUILD_BUILD_DIR", built().parent().expect("it is in the target folder"));
     command.env("CARGO_TARGET_DIR", target).current_dir(source).stdin(Stdio::null());
+    // The copy may be outside the repository, where cargo does not find `.cargo/config.toml`.
+    command.env("AWS_LC_SYS_NO_JITTER_ENTROPY", "1");
     // CI compiles with clippy, whose lints are not for these copies.
     command.env_remove("RUSTC_WORKSPACE_WRAPPER");
     // `cargo test` sets these, and a build script may rerun whenever they change.
