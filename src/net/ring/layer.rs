@@ -119,20 +119,20 @@ impl Tls {
         if self.records.is_empty() && self.backlog.is_none() {
             let mut session = self.session.lock();
             if self.is_established {
-                let mut pieces: SmallVec<[IoSlice<'_>; 8]> = SmallVec::new();
+                let mut pieces: SmallVec<[&[u8]; 8]> = SmallVec::new();
                 for piece in plain {
                     let len = piece.len().min(seal_bytes - self.sealed_bytes);
                     if len == 0 {
                         break;
                     }
                     self.sealed_bytes += len;
-                    pieces.push(IoSlice::new(&piece[..len]));
+                    pieces.push(&piece[..len]);
                 }
                 if !pieces.is_empty() {
-                    session.seal(&pieces);
                     // Growing with each record would copy the earlier ones again.
                     let records = self.sealed_bytes.div_ceil(RECORD_BYTES);
                     self.records.reserve(self.sealed_bytes + records * RECORD_OVERHEAD_BYTES);
+                    seal_by_record(&mut session, &pieces, &mut self.records);
                 } else if matches!(stage, Stage::Draining) {
                     session.close();
                     self.is_closed = true;
@@ -175,6 +175,24 @@ impl Tls {
     pub(super) fn is_handshaking(&self) -> bool {
         self.has_begun && !self.is_established
     }
+}
+
+/// rustls encrypts each record in a buffer of its own. Taking it out before the next one is
+/// encrypted keeps that buffer in the CPU cache. The last record may stay in the session.
+fn seal_by_record(session: &mut Session, pieces: &[&[u8]], records: &mut Vec<u8>) {
+    let (mut record, mut room) = (SmallVec::<[IoSlice<'_>; 8]>::new(), RECORD_BYTES);
+    for mut piece in pieces.iter().copied() {
+        while piece.len() > room {
+            record.push(IoSlice::new(&piece[..room]));
+            session.seal(&record);
+            session.take_records(records);
+            record.clear();
+            (piece, room) = (&piece[room..], RECORD_BYTES);
+        }
+        record.push(IoSlice::new(piece));
+        room -= piece.len();
+    }
+    session.seal(&record);
 }
 
 /// The state that all TLS connections of a ring share.
