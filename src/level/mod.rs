@@ -109,7 +109,7 @@ pub(crate) enum Feature {
     /// their dictionaries.
     StoredPayloads,
     /// Long strings are compressed in blocks, and hashes as one value. Commands pay only for the
-    /// blocks that they decode.
+    /// blocks that they decode. The leader logs the room that writers must leave to compression.
     StoredForms,
     /// A write retries only the blocked clients that it can serve, so it no longer resets the idle
     /// time of the other consumers in a group.

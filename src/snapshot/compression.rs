@@ -1,11 +1,11 @@
-//! The snapshot sections with the compression dictionaries.
+//! The snapshot sections with the compression dictionaries and the reserve.
 
 use rkyv::option::ArchivedOption;
 use rkyv::vec::ArchivedVec;
 use rkyv::{Archive, Serialize};
 
 use super::format::{Content, SnapshotError};
-use crate::engine::keyspace::{Keyspace, SavedDictionaries};
+use crate::engine::keyspace::{ALL_ROOM, Keyspace, SavedDictionaries};
 
 #[derive(Archive, Serialize)]
 pub(super) struct DictionariesSection {
@@ -22,9 +22,14 @@ pub(super) struct ManyDictionaries {
     slots: Vec<Option<Vec<u8>>>,
 }
 
-/// One for each database that has a dictionary.
+/// One for each database that has a dictionary, and one for the reserve if there is any.
 pub(super) fn sections(keyspace: &Keyspace) -> impl Iterator<Item = Content> {
-    keyspace.numbers().filter_map(|database| {
+    let reserve = match keyspace.compression_reserve() {
+        0 => None,
+        ALL_ROOM => Some(Content::CompressionIsBehind),
+        bytes => Some(Content::CompressionReserve(bytes as u64)),
+    };
+    let dictionaries = keyspace.numbers().filter_map(|database| {
         let SavedDictionaries { slots, current } = keyspace.saved_dictionaries(database)?;
         let slots = Vec::from_iter(slots.iter().map(|slot| slot.map(<[u8]>::to_vec)));
         let current = current as u8;
@@ -36,7 +41,8 @@ pub(super) fn sections(keyspace: &Keyspace) -> impl Iterator<Item = Content> {
                 Content::ManyDictionaries(ManyDictionaries { database, current, slots }.into())
             }
         })
-    })
+    });
+    dictionaries.chain(reserve)
 }
 
 impl ArchivedDictionariesSection {

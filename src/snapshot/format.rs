@@ -155,6 +155,8 @@ pub(super) enum Content {
     Pause(crate::engine::state::pause::Pause),
     /// Comes after the head and before any records. Since level 9.
     ManyDictionaries(Box<super::compression::ManyDictionaries>),
+    /// Comes after the head and before any records. Since level 9.
+    CompressionReserve(u64),
 }
 
 #[derive(Archive, Serialize)]

@@ -12,7 +12,7 @@ use crate::engine::command::{CommandId, command_count};
 use crate::engine::export::records::{
     ArchivedRecords, CONTINUES, FIRST, Head, Kind, Partial, Stamp, USED, read_stamp,
 };
-use crate::engine::keyspace::{Entry, Keyspace, SessionId, Watching};
+use crate::engine::keyspace::{ALL_ROOM, Entry, Keyspace, SessionId, Watching};
 use crate::engine::state::blocked::Waiter;
 use crate::engine::types::string::Digits;
 use crate::engine::types::value::Value;
@@ -144,7 +144,11 @@ fn restore_section(engine: &mut Engine, content: &ArchivedContent) -> Result<(),
         ArchivedContent::Dictionaries(it) => it.restore(&mut engine.keyspace),
         ArchivedContent::ManyDictionaries(it) => it.restore(&mut engine.keyspace),
         ArchivedContent::CompressionIsBehind => {
-            engine.keyspace.set_compression_behind(true);
+            engine.keyspace.set_compression_reserve(ALL_ROOM);
+            Ok(())
+        }
+        ArchivedContent::CompressionReserve(bytes) => {
+            engine.keyspace.set_compression_reserve(bytes.to_native() as usize);
             Ok(())
         }
         ArchivedContent::InitialHashSeed(seed) => {

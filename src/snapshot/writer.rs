@@ -148,9 +148,6 @@ impl Writer {
 
     fn after_head(mut output: Output, keyspace: &Keyspace) -> Self {
         compression::sections(keyspace).for_each(|it| drop(output.push(it)));
-        if keyspace.is_compression_behind() {
-            output.push(Content::CompressionIsBehind);
-        }
         let head_bytes = output.written();
         Self {
             output,

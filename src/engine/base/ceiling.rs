@@ -26,8 +26,18 @@ impl MemoryReport {
     /// nothing.
     pub(crate) const LEAKING: Option<u64> = Some(u64::MAX);
 
+    /// The `data_cap` of a voter with a compressing store whose memory is about to be short, and of
+    /// one that is also defragmenting. They cap nothing either.
+    pub(crate) const CROWDED: Option<u64> = Some(i64::MAX as u64);
+    pub(crate) const DEFRAGMENTING: Option<u64> = Some(i64::MAX as u64 - 1);
+
     pub(crate) fn is_leaking(&self) -> bool {
         self.is_short && self.data_cap == Self::LEAKING
+    }
+
+    /// The `data_cap`, unless that is one of the values that cap nothing.
+    fn real_cap(&self) -> Option<u64> {
+        self.data_cap.filter(|_| self.data_cap < Self::DEFRAGMENTING)
     }
 }
 
@@ -64,7 +74,18 @@ impl Ceiling {
 
     /// Whether a voter is short of memory, and does not expect a smaller cache to help.
     pub(crate) fn is_any_voter_full(&self) -> bool {
-        self.reports.values().any(|it| it.is_short && it.data_cap.is_none() || it.is_leaking())
+        self.reports.values().any(|it| it.is_short && it.real_cap().is_none())
+    }
+
+    /// Whether a voter is short of memory, or has reported that it soon will be.
+    pub(crate) fn is_any_voter_crowded(&self) -> bool {
+        self.is_any_voter_short()
+            || self.worst.is_some_and(|worst| worst.data_cap == MemoryReport::CROWDED)
+            || self.is_any_voter_defragmenting()
+    }
+
+    pub(crate) fn is_any_voter_defragmenting(&self) -> bool {
+        self.worst.is_some_and(|worst| worst.data_cap == MemoryReport::DEFRAGMENTING)
     }
 
     /// Whether a voter is about to stop applying entries for lack of memory.
@@ -87,7 +108,7 @@ impl Ceiling {
 
     /// The smallest size to which a voter has asked a cache to shrink.
     pub(crate) fn data_cap(&self) -> usize {
-        self.worst.and_then(|worst| worst.data_cap).map_or(usize::MAX, |bytes| bytes as usize)
+        self.worst.and_then(|worst| worst.real_cap()).map_or(usize::MAX, |bytes| bytes as usize)
     }
 
     /// The bound of a cache with this `maxmemory` and this deduction for metadata, while no voter
@@ -170,6 +191,17 @@ mod tests {
         let mixed = ceiling(&[(4096, true), (1024, false), (2048, false)]);
         assert_eq!((mixed.bytes(), mixed.is_any_voter_short()), (Some(1 << 30), true));
         assert_eq!((ceiling(&[]).bytes(), ceiling(&[]).headroom(1 << 40)), (None, usize::MAX));
+    }
+
+    #[test]
+    fn a_short_voter_is_full_unless_it_asks_for_a_smaller_cache() {
+        let others = [MemoryReport::LEAKING, MemoryReport::CROWDED, MemoryReport::DEFRAGMENTING];
+        for data_cap in [None, Some(1 << 20)].into_iter().chain(others) {
+            let report = MemoryReport { limit_bytes: 1 << 30, is_short: true, data_cap };
+            let ceiling = Ceiling::from_reports([(MemberId(1), report)].into());
+            let expected = if data_cap == Some(1 << 20) { (false, 1 << 20) } else { (true, !0) };
+            assert_eq!((ceiling.is_any_voter_full(), ceiling.data_cap()), expected);
+        }
     }
 
     #[test]

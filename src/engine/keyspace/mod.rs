@@ -52,7 +52,7 @@ pub(super) use operations::adoption::{Stored, Unusable};
 use operations::compression::Compression;
 pub(in crate::engine) use operations::compression::plain_of;
 pub(crate) use operations::compression::{
-    Gathered, LENGTH_CLASSES, SavedDictionaries, Selection, length_class,
+    ALL_ROOM, Gathered, LENGTH_CLASSES, SavedDictionaries, Selection, length_class,
 };
 pub(crate) use operations::databases::DefragCursor;
 pub(crate) use operations::flushed::{FlushFacts, FlushedReader, FlushedTable, ReleasedTable};

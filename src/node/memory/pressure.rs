@@ -117,6 +117,11 @@ impl Pressure {
         usize::try_from(self.pools.limit().saturating_sub(self.last_taken)).unwrap_or(usize::MAX)
     }
 
+    /// Whether memory is short, or the next writes could make it so.
+    pub(crate) fn is_crowded(&self) -> bool {
+        self.last_taken > self.enough_below()
+    }
+
     pub(crate) fn is_short(&self) -> bool {
         self.stage >= Stage::Short
     }

@@ -233,7 +233,7 @@ fn concurrent_writers_are_not_refused_by_a_store_that_has_room_for_compressed_va
     let _permit = permit::heavy();
     let cluster = Cluster::start_many(3, Layout::Split, "--maxmemory 48mb --compress-values yes");
     cluster.iter().for_each(Node::wait_for_level);
-    for (repeats, pipeline) in [(15, 16), (500, 1)] {
+    for (repeats, pipeline) in [(15, 16), (500, 1), (1500, 1)] {
         let value = value(0).repeat(repeats);
         // Twice the limit in all.
         let rounds = (96 << 20) / (12 * pipeline * value.len());

@@ -46,8 +46,8 @@ impl Data {
         [&self.digits[..200], own, &vec![b' '; len / 2]].concat()
     }
 
-    /// Writes until the store refuses a key although all of its values are compressed.
-    fn fill(&mut self, client: &mut Client, bytes_min: u64) {
+    /// Writes until the store refuses a key, by when it must have compressed nearly all values.
+    fn fill(&mut self, client: &mut Client) {
         for first in (0..).step_by(PIPELINE) {
             let write = |number| {
                 let (key, value) = (format!("k{number}"), self.value(number));
@@ -64,15 +64,10 @@ impl Data {
                     _ => self.held.push(number),
                 }
             }
-            if self.held.len() == before {
-                let is_swept = |it: &mut Client| it.number::<usize>("compressed_values") == before;
-                if is_swept(client) && client.number::<u64>("used_memory") > bytes_min {
-                    return;
-                }
-                // Memory may be short until the holes that compression leaves are defragmented.
-                wait::until_true("room, or compression", LONG, || {
-                    client.call("SET probe 1 XX") == Value::Null || is_swept(client)
-                });
+            if self.held.len() < before + PIPELINE {
+                let plain = self.held.len() - client.number::<usize>("compressed_values");
+                assert!(plain < self.held.len() / 25, "{plain} of {} are plain", self.held.len());
+                return client.wait_for("compressed_values", &self.held.len().to_string());
             }
         }
     }
@@ -151,7 +146,7 @@ fn it_survives_a_replacement_a_cold_start_a_flush_and_the_removal_of_its_shard()
     store.confine(0, 0..NODES);
     store.shards.shards[0].iter().for_each(Node::wait_for_level);
     let mut data = Data::new();
-    data.fill(&mut store.shards.shards[0].client(0), (megabytes / 2) << 20);
+    data.fill(&mut store.shards.shards[0].client(0));
     store.check("full", &data, (0, 0));
 
     let leader = store.shards.shards[0].leader();

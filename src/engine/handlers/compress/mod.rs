@@ -17,7 +17,7 @@ use crate::engine::command::Cost::Plain;
 use crate::engine::command::Effect::Nothing;
 use crate::engine::command::batch::Command;
 use crate::engine::command::{CommandId, CommandSpec, Docs, Flags, Forward, Keys, reach, spec};
-use crate::engine::keyspace::Keyspace;
+use crate::engine::keyspace::{ALL_ROOM, Keyspace};
 use crate::engine::types::hash::Hash;
 use crate::engine::types::hash::compressed::CompressedHashRef;
 use crate::engine::types::string::compression::{BLOCK_BYTES, CompressedRef, Dictionary, LENGTHS};
@@ -51,7 +51,11 @@ fn compress(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
             0
         }
         [verb, flag] if is_word(verb, "BEHIND") => {
-            context.keyspace.set_compression_behind(number(flag)? != 0);
+            context.keyspace.set_compression_reserve(if number(flag)? == 0 { 0 } else { ALL_ROOM });
+            0
+        }
+        [verb, bytes] if is_word(verb, "RESERVE") && context.level.has(Feature::StoredForms) => {
+            context.keyspace.set_compression_reserve(number(bytes)? as usize);
             0
         }
         _ => return Err(CommandError::Syntax),

@@ -19,15 +19,18 @@ use crate::engine::types::value::{Value, ValueRef};
 /// Reading a record takes about as long as checking this many slots.
 const SLOTS_PER_RECORD: usize = 32;
 
+/// Level 8 logs only whether the leader is behind. It is then as if all room were reserved.
+pub(crate) const ALL_ROOM: usize = usize::MAX;
+
 #[derive(Default)]
 pub(in crate::engine) struct Compression {
     /// `compress-values`.
     pub(crate) is_enabled: bool,
     /// [`Feature::StoredForms`](crate::level::Feature::StoredForms).
     has_stored_forms: bool,
-    /// Replicated: the leader has yet to compress much of what has been written.
-    is_behind: bool,
-    /// A node-local shortcut: without it, no table has a dictionary and nothing is behind.
+    /// Replicated: writers wait for compression while there is less [room](Keyspace::plain_room).
+    reserve: usize,
+    /// A node-local shortcut: without it, no table has a dictionary and there is no reserve.
     has_begun: bool,
 }
 
@@ -126,13 +129,36 @@ impl Keyspace {
     }
 
     #[inline]
-    pub(crate) fn is_compression_behind(&self) -> bool {
-        self.compression.is_behind
+    pub(crate) fn compression_reserve(&self) -> usize {
+        self.compression.reserve
     }
 
-    pub(crate) fn set_compression_behind(&mut self, is_behind: bool) {
-        self.compression.is_behind = is_behind;
-        self.compression.has_begun |= is_behind;
+    pub(crate) fn set_compression_reserve(&mut self, bytes: usize) {
+        self.compression.reserve = bytes;
+        self.compression.has_begun |= bytes > 0;
+    }
+
+    /// How much the data may grow before keys are lost, writes are refused or an import fails.
+    pub(crate) fn plain_room(&self) -> usize {
+        let room = match self.imports {
+            true => self.ceiling().store_bytes().saturating_sub(self.memory()),
+            false if self.ceiling().is_any_voter_crowded() && !self.can_make_room() => 0,
+            false => self.store_room().unwrap_or_else(|| self.free_bytes()),
+        };
+        room.min(isize::MAX as usize)
+    }
+
+    /// Whether writers must wait for compression.
+    pub(crate) fn is_compression_behind(&self) -> bool {
+        match self.compression.reserve {
+            0 => false,
+            ALL_ROOM => self.plain_room() > 0,
+            reserve => self.plain_room() < reserve,
+        }
+    }
+
+    pub(crate) fn is_being_imported(&self) -> bool {
+        self.imports
     }
 
     /// Whether an import or a migration is adding keys that cannot be evicted yet.
@@ -412,13 +438,14 @@ impl Keyspace {
         Compressed::of_stored(stored, &self.dictionaries(database).slots).map(Value::from)
     }
 
-    /// It is 0 if no database has a dictionary, and nothing is behind.
+    /// It is 0 if no database has a dictionary, and there is no reserve.
     pub(in crate::engine) fn digest_of_compression(&self) -> u128 {
         let digest = |database| {
             let it = self.dictionaries(database);
             let ids = it.used_slots().iter().map(|slot| slot.as_ref().map(|it| it.id()));
             if it.len() == 0 { 0 } else { digest_of(&(database, Vec::from_iter(ids), it.current)) }
         };
-        self.numbers().map(digest).fold(self.compression.is_behind.into(), u128::wrapping_add)
+        let reserve = self.compression.reserve.wrapping_neg() as u128;
+        self.numbers().map(digest).fold(reserve, u128::wrapping_add)
     }
 }

@@ -167,7 +167,8 @@ fn attempt(shared: &Arc<Shared>, plan: &Plan, local: Option<&Local>) -> Result<(
     let (mut proposer, _) = Proposer::begin(shared, None)?;
     let mut contents = read_files(&mut proposer, plan, local)?;
     proposer.settle(&mut Idle)?;
-    finish_compression(shared);
+    // Eviction begins when the load ends, and would otherwise make room for the last plain values.
+    proposer.wait_for_compression(&mut Idle)?;
     if let (Some(local), Some(share)) = (local, &plan.share) {
         contents.note_others(&plan.other_keys);
         contents.check(local, share, plan.source != Source::File).map_err(SessionError::Failed)?;
@@ -177,15 +178,6 @@ fn attempt(shared: &Arc<Shared>, plan: &Plan, local: Option<&Local>) -> Result<(
         shared.jobs.backups.lock().warn(format!("--load has only {slots} of a sharded cluster"));
     }
     change(&shared.jobs.importing, &[b"STOP"], |import| !import.is_active())
-}
-
-/// Eviction begins when the load ends, and would otherwise make room for the last plain values.
-fn finish_compression(shared: &Shared) {
-    let mut is_behind = shared.jobs.importing.needs_compression.load(Ordering::Relaxed);
-    while is_behind && shared.lifecycle.state() == NodeState::Joining {
-        thread::sleep(POLL_INTERVAL);
-        is_behind = shared.apply.is_compression_behind.load(Ordering::Relaxed);
-    }
 }
 
 fn read_files(

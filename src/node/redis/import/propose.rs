@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
 
 use super::session::SessionError;
 use super::{POLL_INTERVAL, Shared};
@@ -24,9 +23,6 @@ use crate::node::shared::random_id;
 
 pub(crate) const TOO_LARGE: &str =
     "the data does not fit into memory; raise the memory limit or add shards";
-
-/// A unit waits at most this long for compression, whose first sweep may have to visit all keys.
-const COMPRESSION_WAIT: Duration = Duration::from_secs(1);
 
 /// The commands of the next unit.
 #[derive(Default)]
@@ -267,11 +263,12 @@ impl Proposer {
 
     /// Values arrive plain, and an import evicts nothing to make room for them. Its units bypass
     /// the gate that holds clients.
-    fn wait_for_compression(&mut self, periodic: &mut impl Periodic) -> Result<(), SessionError> {
-        let deadline = Instant::now() + COMPRESSION_WAIT;
+    pub(crate) fn wait_for_compression(
+        &mut self,
+        periodic: &mut impl Periodic,
+    ) -> Result<(), SessionError> {
         self.wait_until(periodic, |it| {
             !it.shared.apply.is_compression_behind.load(Ordering::Relaxed)
-                || Instant::now() >= deadline
         })
     }
 

@@ -10,7 +10,8 @@
 //!
 //! Evicted keys leave holes that values of another size cannot use. While a cache needs that
 //! memory, a sweep is *urgent*: it overrides the configured effort, and slows down the writers
-//! rather than let the cache shrink. So is a sweep for which a parked read waits.
+//! rather than let the cache shrink. So is a sweep for which a parked read waits, and one for the
+//! holes that compression leaves in a store.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -116,7 +117,8 @@ impl Defragmenter {
             reclaim::observe(&mut machine.engine);
             self.check(machine, settings, shared, now_ms);
             let bytes = self.sweep.as_ref().and_then(|it| it.urgent_bytes).unwrap_or(0);
-            shared.apply.set_reclaiming_bytes(is_short.then_some(bytes as u64));
+            let is_wanted = is_short || shared.apply.is_compressing_store();
+            shared.apply.set_reclaiming_bytes(is_wanted.then_some(bytes as u64));
             self.next_check_ms = now_ms + CHECK_MS.max(millis(start.elapsed() * CHECK_TIME_FACTOR));
         }
         let Some(sweep) = self.sweep.as_mut().filter(|it| Instant::now() >= it.next_slice_at)
@@ -159,7 +161,7 @@ impl Defragmenter {
         // Pages may be partly untouched, so the survey can promise more than is resident.
         let excess = resident.saturating_sub(data);
         let is_needed = is_awaited
-            || keyspace.can_make_room()
+            || (keyspace.can_make_room() || shared.apply.is_compressing_store())
                 && (shared.ledger.stage_with(keyspace.reservations().bytes() as u64)
                     >= Stage::Tight
                     || shared.net.pressure.displacing_bytes.load(Relaxed) > 0);

@@ -119,7 +119,10 @@ impl Outbox {
     #[cold]
     pub(crate) fn publish_import(&mut self, engine: &mut Engine) {
         import::note_read_only(&self.shared.jobs.importing, engine.keyspace.is_read_only());
+        let is_behind = engine.keyspace.is_compression_behind();
         if let Some(state) = engine.take_import_change() {
+            // The import must not see its last unit applied before it knows that it has to wait.
+            self.shared.apply.is_compression_behind.store(is_behind, Relaxed);
             self.import_started |= import::adopt(&self.shared, &self.settings, state);
         }
     }

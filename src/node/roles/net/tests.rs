@@ -300,18 +300,24 @@ fn only_bulk_loads_and_the_writers_of_a_filling_store_wait_for_compression() {
         (&writes, true, true, true),
         (&writes, true, false, false),
         (&writes, false, true, false),
-        (&format!("{}GET k\r\n", &writes[..writes.len() / 2]), true, true, false),
+        (&"EVAL return 0\r\n".to_owned(), true, true, true),
+        (
+            &"GET k\r\nDEL k\r\nLPOP k\r\nPUBLISH c m\r\nSCRIPT LOAD x\r\n".to_owned(),
+            true,
+            true,
+            false,
+        ),
     ] {
         let mut fixture = Fixture::new();
         let shared = Arc::clone(&fixture.role.env.shared);
         shared.apply.plain_room.store(0, Relaxed);
         shared.apply.is_compression_behind.store(is_behind, Relaxed);
-        shared.apply.is_store_filling.store(is_store, Relaxed);
+        shared.apply.compressing_stores.store(if is_store { 0b01 } else { 0b10 }, Relaxed);
         fixture.role.set_now(Now::default());
         fixture.receive(commands.as_bytes());
         submitted(&mut fixture);
         assert_eq!(*fixture.client().hold() == Hold::Queued(Cause::Compression), waits);
-        // However long the leader stays behind, they make progress.
+        shared.apply.is_compression_behind.store(false, Relaxed);
         fixture.role.set_now(Now { monotonic_ms: TICK_MS, ..Now::default() });
         submitted(&mut fixture);
         assert_ne!(*fixture.client().hold(), Hold::Queued(Cause::Compression));
@@ -319,11 +325,27 @@ fn only_bulk_loads_and_the_writers_of_a_filling_store_wait_for_compression() {
 }
 
 #[test]
+fn a_node_without_a_leader_does_not_wait_for_compression() {
+    let mut fixture = Fixture::new();
+    let apply = &fixture.role.env.shared.apply;
+    apply.plain_room.store(0, Relaxed);
+    apply.compressing_stores.store(1, Relaxed);
+    apply.is_compression_behind.store(true, Relaxed);
+    fixture.role.set_now(Now::default());
+    fixture.receive(&set(1));
+    submitted(&mut fixture);
+    assert_eq!(*fixture.client().hold(), Hold::Queued(Cause::Compression));
+    fixture.role.env.leaderless_ms = Some(0);
+    submitted(&mut fixture);
+    assert_ne!(*fixture.client().hold(), Hold::Queued(Cause::Compression));
+}
+
+#[test]
 fn only_the_writes_that_wait_for_compression_fill_its_window() {
     for (is_store, last) in [(true, large_writes(1)), (false, b"RESTORE k 0 v\r\n".to_vec())] {
         let mut fixture = Fixture::new();
         fixture.role.env.shared.apply.plain_room.store(0, Relaxed);
-        fixture.role.env.shared.apply.is_store_filling.store(is_store, Relaxed);
+        fixture.role.env.shared.apply.compressing_stores.store(is_store.into(), Relaxed);
         fixture.role.set_now(Now::default());
         fixture.receive(&[large_writes(2), last].concat());
         let passes = submitted(&mut fixture);

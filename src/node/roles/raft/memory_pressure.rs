@@ -9,7 +9,7 @@ use super::member::MemberState;
 use crate::engine::base::ceiling::MemoryReport;
 use crate::engine::base::pools::Pool;
 use crate::node::memory::rule::CACHE_SHARE;
-use crate::node::memory::rule::timers::STALL_MS;
+use crate::node::memory::rule::timers::{RELEASE_MS, STALL_MS};
 use crate::node::memory::{DataCap, Limits, Pressure, gauge};
 use crate::node::shared::Shared;
 use crate::node::shared::status::ApplyStatus;
@@ -34,6 +34,10 @@ pub(super) struct MemoryWatch {
     exhausted_since_ms: Option<Millis>,
     /// The node was leaking at the last tick. Other nodes take writes until they are told so.
     has_seen_leak: bool,
+    /// Until then, defragmentation may lower the resident memory.
+    reclaims_until_ms: Millis,
+    /// What this node reports instead of a cap if the data is a compressing store.
+    crowding: Option<u64>,
 }
 
 impl MemoryWatch {
@@ -46,6 +50,8 @@ impl MemoryWatch {
             next_return_ms: 0,
             exhausted_since_ms: None,
             has_seen_leak: false,
+            reclaims_until_ms: 0,
+            crowding: None,
         }
     }
 
@@ -63,7 +69,7 @@ impl MemoryWatch {
             || shared.apply.waits_for_memory.load(Ordering::Relaxed);
         let cap =
             self.data_cap.bytes().into_iter().chain(self.cap_for_buffers(shared, for_joins)).min();
-        cap.filter(|_| !is_futile)
+        cap.filter(|_| !is_futile).or(self.crowding)
     }
 
     /// The cap stays just ahead of eviction. A lower one would make writes evict arbitrary keys.
@@ -112,11 +118,24 @@ impl MemoryWatch {
             self.trim(member, log_budget, shared);
         }
         self.measure(shared, now_ms);
+        self.judge_crowding(&shared.apply, now_ms);
         self.has_seen_leak = shared.apply.only_deletes.load(Ordering::Relaxed);
         // Until a snapshot is restored, the size of the data says nothing about the memory in use.
         if !member.raft.has_state() || super::applied_index(&shared.apply) < member.snapshot_end.0 {
             self.data_cap = DataCap::default();
         }
+    }
+
+    /// The writers of a compressing store must wait before they would be refused, on all nodes.
+    fn judge_crowding(&mut self, apply: &ApplyStatus, now_ms: Millis) {
+        if apply.reclaiming_bytes().is_some_and(|bytes| bytes > 0) {
+            self.reclaims_until_ms = now_ms + RELEASE_MS;
+        }
+        self.crowding = match apply.is_compressing_store() && self.pressure.is_crowded() {
+            false => None,
+            true if now_ms < self.reclaims_until_ms => MemoryReport::DEFRAGMENTING,
+            true => MemoryReport::CROWDED,
+        };
     }
 
     /// Drops the entries that no member needs, and returns freed memory to the operating system.

@@ -161,13 +161,13 @@ pub(crate) struct ApplyStatus {
     pub(crate) write_room: AtomicUsize,
     /// The bound of a cache while no voter is under memory pressure; 0 if there is none.
     pub(crate) planned_bound: AtomicUsize,
-    /// The leader has yet to compress much of what has been written.
+    /// The room is less than the reserve, so writers wait for compression.
     pub(crate) is_compression_behind: AtomicBool,
     /// The plain values that fit before keys are lost or writes refused; `usize::MAX` unless values
     /// are compressed.
     pub(crate) plain_room: AtomicUsize,
-    /// That room is for all writes, and not only for bulk loads.
-    pub(crate) is_store_filling: AtomicBool,
+    /// The databases in which that room is for all writes, and not only for bulk loads.
+    pub(crate) compressing_stores: AtomicU64,
     /// The size of the databases that a cache never evicts from.
     pub(crate) protected_bytes: AtomicUsize,
     pub(crate) is_any_voter_short: AtomicBool,
@@ -231,7 +231,7 @@ impl Default for ApplyStatus {
             protected_bytes: AtomicUsize::new(0),
             is_compression_behind: AtomicBool::new(false),
             plain_room: AtomicUsize::new(usize::MAX),
-            is_store_filling: AtomicBool::new(false),
+            compressing_stores: AtomicU64::new(0),
             is_any_voter_short: AtomicBool::new(false),
             is_any_voter_leaking: AtomicBool::new(false),
             only_deletes: AtomicBool::new(false),
@@ -267,6 +267,12 @@ impl ApplyStatus {
     /// at the defragmenter's last check.
     pub(crate) fn reclaiming_bytes(&self) -> Option<u64> {
         Some(self.reclaiming_bytes.load(Ordering::Relaxed)).filter(|bytes| *bytes != u64::MAX)
+    }
+
+    /// Whether only compression and defragmentation can make room for writes.
+    pub(crate) fn is_compressing_store(&self) -> bool {
+        self.compressing_stores.load(Ordering::Relaxed) != 0
+            && !self.can_make_room.load(Ordering::Relaxed)
     }
 
     pub(crate) fn set_reclaiming_bytes(&self, bytes: Option<u64>) {

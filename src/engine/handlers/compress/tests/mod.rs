@@ -208,7 +208,9 @@ fn a_snapshot_has_the_forms_and_dictionaries_of_its_start() {
         [(false, "PING"), (true, "APPEND k1 x"), (true, "FLUSHALL"), (true, "SWAPDB 0 1")]
     {
         let mut engine = if is_compressed { compressed() } else { filled() };
-        flat(&mut engine, &format!("RAFT.COMPRESS BEHIND {}", u8::from(is_compressed)));
+        let reserve = if line == "FLUSHALL" { "BEHIND" } else { "RESERVE" };
+        let set = format!("RAFT.COMPRESS {reserve} {}", 5000 * u32::from(is_compressed));
+        check(&mut engine, &set, ":0\r\n");
         let expected = (engine.digest(), state(&engine));
         let mut writer = Writer::begin(&mut engine, Index(2));
         writer.write_some(&mut engine, 1);

@@ -3,7 +3,7 @@
 //! Only the leader does. Its `sweep` copies a bounded batch of values, a worker thread runs the
 //! `job`, and a net role proposes the result. One job and one proposal are in flight at a time. If
 //! writes outpace that, the cache evicts as usual. Bulk loads and the writers of a store wait
-//! instead: the leader logs when it is behind, so that the gate of every net role can hold them.
+//! instead, whenever the room is less than the `reserve` that the leader has logged.
 //!
 //! The sweep finds values by their versions, so writes pay nothing. zstd's output differs between
 //! versions, so the entry carries the frames, and only decoding has to be deterministic. Each node
@@ -27,14 +27,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
 
 use self::job::{Job, Outcome, command};
-use self::reserve::Reserve;
+use self::reserve::{Reserve, Terms};
 use self::sweep::{Circumstances, Step, Sweeper};
 use super::outbox::Outbox;
 use crate::engine::Engine;
 use crate::engine::base::pools::Pool;
 use crate::engine::command::batch::Batch;
-use crate::engine::keyspace::Keyspace;
+use crate::engine::keyspace::{ALL_ROOM, Keyspace};
 use crate::engine::types::string::compression::TRAINING_BYTES;
+use crate::level::Feature;
 use crate::node::memory::{Charge, Ledger};
 use crate::node::shared::Shared;
 use crate::node::shared::mail::payloads::transfer::Units;
@@ -54,7 +55,6 @@ const DECODED_BYTES_MAX: usize = 64 << 20;
 
 pub(super) struct Compression {
     sweeper: Sweeper,
-    reserve: Reserve,
     /// Without it, jobs run on this thread, as a simulation needs.
     mailbox: Option<Mailbox<ToApply>>,
     worker: Option<Worker>,
@@ -95,7 +95,6 @@ impl Compression {
     pub(crate) fn new(ledger: &Arc<Ledger>) -> Self {
         Self {
             sweeper: Sweeper::default(),
-            reserve: Reserve::default(),
             mailbox: None,
             worker: None,
             job_bytes: 0,
@@ -148,7 +147,8 @@ impl Compression {
         now_ms: Millis,
     ) -> bool {
         let (keyspace, shared) = (&engine.keyspace, &*outbox.shared);
-        publish(keyspace, shared, &mut self.reserve, now_ms);
+        let room = keyspace.plain_room();
+        publish(keyspace, shared, room);
         // A short script can write a long value.
         let before = mem::replace(&mut self.data_bytes, keyspace.memory().max(1));
         let growth = keyspace.memory().saturating_sub(before);
@@ -162,9 +162,11 @@ impl Compression {
         if !is_enabled {
             self.sweeper = Sweeper::default();
             self.sweeper.note_written(1);
+            self.sweeper.reserve = Reserve::inherit(keyspace.compression_reserve());
             self.job_bytes = if self.outcome.take().is_some() { 0 } else { self.job_bytes };
             self.worker.take_if(|_| self.job_bytes == 0);
         }
+        self.sweeper.reserve.follow_room(room);
         let is_new_tick = mem::replace(&mut self.checked_ms, now_ms) != now_ms;
         if is_new_tick {
             limit_decoded(keyspace, &shared.ledger);
@@ -202,12 +204,13 @@ impl Compression {
         let is_paused = status.paced_bytes.load(Relaxed) != usize::MAX
             && !keyspace.is_being_loaded()
             && keyspace.store_room().is_none();
+        let terms = if is_enabled && !is_paused { node.terms(keyspace) } else { Terms::default() };
+        self.sweeper.reserve.update(terms, self.sweeper.is_sweeping());
         if is_enabled {
             self.sweeper.begin_if_due(engine, node);
         }
-        let is_behind = !is_paused && self.sweeper.is_behind(keyspace, node);
-        if is_behind != keyspace.is_compression_behind() {
-            return Some(command(&[b"BEHIND", if is_behind { b"1" } else { b"0" }]));
+        if let Some(command) = reserve_command(engine, &self.sweeper.reserve) {
+            return Some(command);
         }
         if let Some(Outcome { command, tried }) = self.outcome.take() {
             self.job_bytes = 0;
@@ -256,18 +259,22 @@ fn limit_decoded(keyspace: &Keyspace, ledger: &Ledger) {
     decoded::limit((wanted / DECODED_SHARE).min(affordable));
 }
 
+/// The command that brings the logged reserve up to date, if it is not.
+fn reserve_command(engine: &Engine, reserve: &Reserve) -> Option<Batch> {
+    let (verb, argument, bytes) = match engine.level().has(Feature::StoredForms) {
+        true => ("RESERVE", reserve.bytes(), reserve.bytes()),
+        false if reserve.is_reached() => ("BEHIND", 1, ALL_ROOM),
+        false => ("BEHIND", 0, 0),
+    };
+    (bytes != engine.keyspace.compression_reserve())
+        .then(|| command(&[verb.as_bytes(), argument.to_string().as_bytes()]))
+}
+
 /// Tells the net roles and the import thread whether they must wait.
-fn publish(keyspace: &Keyspace, shared: &Shared, reserve: &mut Reserve, now_ms: Millis) {
-    let (apply, mut is_behind) = (&shared.apply, keyspace.is_compression_behind());
-    let rooms =
-        keyspace.compresses_values().then(|| (keyspace.store_room(), keyspace.free_bytes()));
-    apply.plain_room.store(rooms.map_or(usize::MAX, |it| it.0.unwrap_or(it.1)), Relaxed);
-    let store_room = rooms.and_then(|it| it.0);
-    apply.is_store_filling.store(store_room.is_some(), Relaxed);
-    match store_room {
-        Some(room) if !is_behind => is_behind = reserve.update(room, keyspace.capacity(), now_ms),
-        _ => reserve.reset(),
-    }
+fn publish(keyspace: &Keyspace, shared: &Shared, room: usize) {
+    let (apply, is_behind) = (&shared.apply, keyspace.is_compression_behind());
+    apply.plain_room.store(if keyspace.compresses_values() { room } else { usize::MAX }, Relaxed);
+    apply.compressing_stores.store(keyspace.compressing_stores(), Relaxed);
     let published = &apply.is_compression_behind;
     if published.load(Relaxed) != is_behind {
         published.store(is_behind, Relaxed);

@@ -7,6 +7,7 @@
 use std::mem;
 
 use super::job::{Job, Task, TriedByClass};
+use super::reserve::{LIMIT_SHARE, Purpose, Reserve, Terms};
 use crate::base::limits::BATCH_WRITTEN_BYTES_MAX;
 use crate::engine::Engine;
 use crate::engine::keyspace::{Gathered, Keyspace, Selection, digest_of};
@@ -24,8 +25,8 @@ const SLOTS_PER_STEP: usize = 32 << 10;
 /// memory therefore holds values that are not compressed yet.
 const WRITTEN_SHARE: usize = 64;
 
-/// A load waits for each sweep, so it gets short ones. They start at this size, or at half of the
-/// limit, which leaves a small cache room for what is in flight.
+/// An import waits for each sweep, so it gets short ones. They start at this size, or at half of
+/// the limit, which leaves a small cache room for what is in flight.
 const LOADED_BYTES: usize = 8 << 20;
 const LOADED_START_BYTES: usize = 64 << 20;
 
@@ -63,6 +64,7 @@ pub(super) enum Step {
 
 #[derive(Default)]
 pub(super) struct Sweeper {
+    pub(crate) reserve: Reserve,
     databases: Vec<Database>,
     sweep: Option<Sweep>,
     /// About how much has been written in all, and by the start of the last sweep.
@@ -87,8 +89,6 @@ struct Database {
 struct Sweep {
     /// The last entry before it began.
     index: u64,
-    /// What had been written by the start of the previous one.
-    written_before: usize,
     /// The databases to visit, last first.
     left: Vec<u8>,
     visit: Option<Visit>,
@@ -132,14 +132,30 @@ impl Circumstances {
             && keyspace.memory() > LOADED_START_BYTES.min(self.capacity(keyspace) / 2)
     }
 
+    fn smallest_limit(self, keyspace: &Keyspace) -> usize {
+        let limits = keyspace.database_rules().limits().iter().map(|(_, bytes)| *bytes);
+        limits.fold(self.capacity(keyspace), usize::min)
+    }
+
     /// The writes that start a sweep. There are enough of them to pay for checking all slots.
     fn written_bytes_max(self, keyspace: &Keyspace) -> usize {
-        let limits = keyspace.database_rules().limits().iter().map(|(_, bytes)| *bytes);
-        let share = limits.fold(self.capacity(keyspace), usize::min) / WRITTEN_SHARE;
+        let share = self.smallest_limit(keyspace) / WRITTEN_SHARE;
         let share = if keyspace.is_being_loaded() { share.min(LOADED_BYTES) } else { share };
-        // A store must not refuse writes for the sake of values that are still plain.
-        let of_room = keyspace.store_room().map(|room| (room / 4).max(BATCH_WRITTEN_BYTES_MAX));
-        share.min(of_room.unwrap_or(usize::MAX)).max(2 * key_count(keyspace))
+        share.max(2 * key_count(keyspace))
+    }
+
+    pub(crate) fn terms(self, keyspace: &Keyspace) -> Terms {
+        let purpose = if keyspace.is_being_imported() && self.is_load_large(keyspace) {
+            Purpose::Import(self.written_bytes_max(keyspace))
+        } else if keyspace.compressing_stores() == 0 {
+            Purpose::Cache
+        } else if keyspace.ceiling().is_any_voter_defragmenting() {
+            Purpose::FragmentedStore
+        } else {
+            Purpose::Store
+        };
+        let bytes_min = BATCH_WRITTEN_BYTES_MAX.max(2 * key_count(keyspace));
+        Terms { purpose, bytes_min, bytes_max: self.smallest_limit(keyspace) / LIMIT_SHARE }
     }
 }
 
@@ -159,6 +175,7 @@ impl Sweeper {
     /// Ends the sweep. What it has not visited is left to the next one.
     pub(crate) fn abandon(&mut self, now_ms: Millis) {
         (self.sweep, self.was_productive, self.ended_ms) = (None, false, now_ms);
+        self.reserve.on_sweep_ended();
     }
 
     /// The memory of the values that wait for a job.
@@ -167,16 +184,6 @@ impl Sweeper {
         visit.map_or(0, |visit| match &visit.training {
             Training::Sampling { sample, .. } => 2 * (visit.found.bytes + sample.bytes),
             _ => 2 * visit.found.bytes,
-        })
-    }
-
-    /// Whether writers that went on would fill memory with plain values.
-    pub(crate) fn is_behind(&self, keyspace: &Keyspace, node: Circumstances) -> bool {
-        self.sweep.as_ref().is_some_and(|sweep| {
-            let limited = keyspace.database_rules().limits().iter().map(|(number, _)| *number);
-            self.written - sweep.written_before >= node.written_bytes_max(keyspace)
-                && (node.is_load_large(keyspace)
-                    || limited.chain([0]).any(|database| node.is_filled(keyspace, database, 7)))
         })
     }
 
@@ -198,16 +205,18 @@ impl Sweeper {
     pub(crate) fn begin_if_due(&mut self, engine: &Engine, node: Circumstances) {
         let keyspace = &engine.keyspace;
         let written = self.written - self.written_at_start;
-        if self.sweep.is_some() || written == 0 {
+        if self.sweep.is_some() || written == 0 && !self.reserve.awaits_sweep() {
             return;
         }
         let backoff = if self.was_productive || keyspace.is_being_loaded() { 1 } else { 4 };
         let interval_ms = INTERVAL_MS + key_count(keyspace) as Millis / 1000;
         if written < backoff * node.written_bytes_max(keyspace)
             && node.now_ms < self.ended_ms + interval_ms
+            && !self.reserve.awaits_sweep()
         {
             return;
         }
+        self.reserve.on_sweep_begun();
         // Level 8 would move protected values plain, so it takes them only if they do not fit
         // otherwise: they were compressed before they became protected.
         let is_full = self.takes_protected || keyspace.memory() > node.capacity(keyspace);
@@ -219,7 +228,7 @@ impl Sweeper {
         };
         let left = Vec::from_iter(keyspace.numbers().filter(is_due));
         if left.is_empty() {
-            return;
+            return self.reserve.on_sweep_ended();
         }
         let rules = digest_of(&(
             engine.settings(),
@@ -231,13 +240,9 @@ impl Sweeper {
             self.databases.iter_mut().for_each(|it| it.version_min = 0);
         }
         self.databases.resize(keyspace.numbers().count(), Database::default());
-        self.sweep = Some(Sweep {
-            index: keyspace.entry_index(),
-            written_before: mem::replace(&mut self.written_at_start, self.written),
-            left,
-            visit: None,
-            is_productive: false,
-        });
+        self.written_at_start = self.written;
+        self.sweep =
+            Some(Sweep { index: keyspace.entry_index(), left, visit: None, is_productive: false });
     }
 
     /// Does a bounded part of the sweep. Precondition: the last job's command has been applied.
@@ -253,6 +258,7 @@ impl Sweeper {
                 None => {
                     (self.was_productive, self.ended_ms) = (sweep.is_productive, node.now_ms);
                     self.sweep = None;
+                    self.reserve.on_sweep_ended();
                 }
             }
             return Step::Scanned;

@@ -16,7 +16,6 @@ struct Leader {
     /// The values that have been given to the encoder, and the dictionaries trained.
     tried: usize,
     trainings: usize,
-    was_behind: bool,
 }
 
 impl Leader {
@@ -32,14 +31,7 @@ impl Leader {
             is_adopting: false,
             has_memory_to_train,
         };
-        Self {
-            engine,
-            sweeper: Sweeper::default(),
-            node,
-            tried: 0,
-            trainings: 0,
-            was_behind: false,
-        }
+        Self { engine, sweeper: Sweeper::default(), node, tried: 0, trainings: 0 }
     }
 
     /// Keys whose names start with `ttl` get one.
@@ -59,7 +51,6 @@ impl Leader {
         self.node.now_ms += 2000;
         self.sweeper.note_written(1);
         self.sweeper.begin_if_due(&self.engine, self.node);
-        self.was_behind = self.sweeper.is_behind(&self.engine.keyspace, self.node);
         loop {
             match self.sweeper.step(&self.engine.keyspace, self.node) {
                 Step::Idle => return self.engine.keyspace.compression_stats().values,
@@ -85,21 +76,21 @@ fn a_sweep_starts_at_three_quarters_and_takes_each_suitable_string_once() {
         Leader::new("maxmemory 3mb maxmemory-policy volatile-lru noeviction-databases 1");
     leader.engine.set_level(Level::LOWEST);
     leader.write(0, "ttl", 5000, session);
-    assert_eq!((leader.sweep(), leader.trainings, leader.was_behind), (0, 0, false));
+    assert_eq!((leader.sweep(), leader.trainings), (0, 0));
     leader.write(0, "persistent", 1500, session);
     leader.write(1, "ttl", 1500, session);
     leader.write(0, "ttl-short", 100, |_| vec![b'x'; 127]);
     leader.write(1, "ttl-ballast", 1, |_| vec![b'x'; 256 << 10]);
     flat(&mut leader.engine, "APPEND ttl0 x");
     send(&mut leader.engine, 1, &words(&format!("LOCK lock {} 99999", "o".repeat(200))));
-    assert_eq!((leader.sweep(), leader.tried, leader.was_behind), (4999, 4999, true));
+    assert_eq!((leader.sweep(), leader.tried), (4999, 4999));
     let stats = leader.engine.keyspace.compression_stats();
     assert!(stats.stored_bytes < stats.plain_bytes / 4, "{stats:?}");
 
     leader.write(0, "ttl-new", 2000, session);
     assert_eq!((leader.sweep(), leader.tried, leader.trainings), (6999, 6999, 1));
     flat(&mut leader.engine, "RAFT.SETTING SET maxmemory 2mb maxmemory-policy allkeys-lru");
-    assert_eq!((leader.sweep(), leader.was_behind), (8499, false));
+    assert_eq!(leader.sweep(), 8499);
 
     // The protected database follows at level 9, but never the lock.
     leader.engine.set_level(Level::HIGHEST);

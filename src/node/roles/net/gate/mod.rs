@@ -6,7 +6,6 @@
 pub(super) mod admission;
 mod compression;
 mod forwarded;
-mod limiter;
 mod outage;
 pub(super) mod output;
 pub(super) mod pause;

@@ -95,6 +95,16 @@ impl Keyspace {
         filled.map(|(bytes, limit)| limit.saturating_sub(bytes)).min()
     }
 
+    /// The databases whose writers need the [room of a store](Self::store_room), and can get more
+    /// by compression. Each has the bit of its number modulo 64.
+    pub(crate) fn compressing_stores(&self) -> u64 {
+        if !(self.compresses_values() && self.has_stored_forms() && self.store_room().is_some()) {
+            return 0;
+        }
+        let stores = self.numbers().filter(|it| !self.can_evict_in(*it));
+        stores.fold(0, |bits, database| bits | 1 << (database % 64))
+    }
+
     /// Where the leader should evict next. Other databases do not pay for one that is above its own
     /// limit.
     pub(crate) fn largest_shortage(&self) -> Option<Shortage> {
