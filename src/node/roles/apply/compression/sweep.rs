@@ -70,6 +70,8 @@ pub(super) struct Sweeper {
     /// About how much has been written in all, and by the start of the last sweep.
     written: usize,
     written_at_start: usize,
+    /// The smallest size of the data since then.
+    least_bytes: usize,
     ended_ms: Millis,
     was_productive: bool,
     takes_protected: bool,
@@ -205,9 +207,13 @@ impl Sweeper {
     pub(crate) fn begin_if_due(&mut self, engine: &Engine, node: Circumstances) {
         let keyspace = &engine.keyspace;
         let written = self.written - self.written_at_start;
+        self.least_bytes = self.least_bytes.min(keyspace.memory());
         if self.sweep.is_some() || written == 0 && !self.reserve.awaits_sweep() {
             return;
         }
+        // What a store soon deletes, such as the jobs of a short queue, is not worth a sweep.
+        let growth = keyspace.memory() - self.least_bytes;
+        let written = if keyspace.has_evictable_key() { written } else { written.min(growth) };
         let backoff = if self.was_productive || keyspace.is_being_loaded() { 1 } else { 4 };
         let interval_ms = INTERVAL_MS + key_count(keyspace) as Millis / 1000;
         if written < backoff * node.written_bytes_max(keyspace)
@@ -240,7 +246,7 @@ impl Sweeper {
             self.databases.iter_mut().for_each(|it| it.version_min = 0);
         }
         self.databases.resize(keyspace.numbers().count(), Database::default());
-        self.written_at_start = self.written;
+        (self.written_at_start, self.least_bytes) = (self.written, keyspace.memory());
         self.sweep =
             Some(Sweep { index: keyspace.entry_index(), left, visit: None, is_productive: false });
     }

@@ -126,6 +126,20 @@ fn a_sweep_takes_long_strings_and_hashes_from_level_nine_on() {
 }
 
 #[test]
+fn only_growth_starts_an_early_sweep_of_a_store() {
+    for (policy, prefix, is_due) in
+        [("noeviction", "job", false), ("noeviction", "new", true), ("allkeys-lru", "job", true)]
+    {
+        let mut leader = Leader::new(&format!("maxmemory 4mb maxmemory-policy {policy}"));
+        leader.write(0, "job", 3500, |number| noise(number, 1000));
+        leader.sweep();
+        leader.write(0, prefix, 500, |number| noise(number, 1000));
+        leader.sweeper.begin_if_due(&leader.engine, leader.node);
+        assert_eq!(leader.sweeper.is_sweeping(), is_due, "{policy}, {prefix}");
+    }
+}
+
+#[test]
 fn incompressible_values_are_only_probed() {
     let mut leader = Leader::new("maxmemory 4mb maxmemory-policy allkeys-lru");
     for _ in 0..3 {
