@@ -12,7 +12,7 @@ use super::options::{Compare, Existing, ImportTask, Selection};
 use super::permissions;
 use super::preflight::{self, Inventory, Way, check_database};
 use super::store::{BATCH_KEYS, KeySet, Scratch, Store, items, key_counts, number, quote, total};
-use super::writer::{TEMPORARY_PREFIX, Writer, temporary_name};
+use super::writer::{TEMPORARY_PREFIX, Writer};
 use crate::base::glob::glob_match;
 use crate::cli::job::{Error, Result, count};
 use crate::cli::shard::ranges;
@@ -316,9 +316,9 @@ impl Plan {
         existing: Existing,
     ) -> Result {
         if let Some(first) = keys.first().filter(|_| self.is_restricted) {
-            let temporary = keys.iter().filter(|it| it.has_parts).map(|it| temporary_name(&it.key));
-            let names = keys.iter().map(|it| Ok(it.key.clone())).chain(temporary);
-            permissions::check(target, first.database, &names.collect::<Result<Vec<_>>>()?)?;
+            let probes = keys.iter().map(|it| permissions::probes(&it.key, it.has_parts));
+            let probes = Vec::from_iter(probes.collect::<Result<Vec<_>>>()?.into_iter().flatten());
+            permissions::check(target, first.database, &probes)?;
         }
         let sizes = match keys.first().filter(|_| existing != Existing::Flush) {
             Some(first) => {

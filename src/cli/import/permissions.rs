@@ -2,6 +2,7 @@
 
 use super::cluster::Cluster;
 use super::store::{Request, Store, bytes, items, quote};
+use super::writer::temporary_name;
 use crate::cli::job::{Error, Result};
 use crate::client::Reply;
 
@@ -29,16 +30,30 @@ fn allows_all(user: &[Reply]) -> bool {
         && rule("databases").is_none_or(|it| it == b"alldbs")
 }
 
-/// Fails if RESTORE is denied for one of the keys. Its payload is empty, so it changes nothing.
-pub(super) fn check(target: &mut Cluster<'_>, database: u64, keys: &[Vec<u8>]) -> Result {
-    let probes = Vec::from_iter(keys.iter().map(|key| Request::new("RESTORE", key, &[b"0", b""])));
-    for (key, reply) in keys.iter().zip(target.run(database, &probes)?) {
+/// Requests that need the same permissions as writing `key`, but change nothing: the payloads are
+/// empty, and the temporary key does not exist.
+pub(super) fn probes(key: &[u8], has_parts: bool) -> Result<Vec<Request>> {
+    let restore = |command, key| Request::new(command, key, &[b"0", b""]);
+    let mut probes = vec![restore("RESTORE", key), restore("RAFT.RESTORE", key)];
+    if has_parts {
+        let name = temporary_name(key)?;
+        let bare = ["EXISTS", "PEXPIRETIME", "PERSIST", "UNLINK"];
+        probes.extend([restore("RAFT.EXTEND", &name), Request::new("PEXPIREAT", &name, &[b"1"])]);
+        probes.extend(bare.map(|command| Request::new(command, &name, &[])));
+        probes.extend(["RENAME", "RENAMENX"].map(|command| Request::new(command, &name, &[key])));
+    }
+    Ok(probes)
+}
+
+/// Fails if one of the [`probes`] is denied.
+pub(super) fn check(target: &mut Cluster<'_>, database: u64, probes: &[Request]) -> Result {
+    for (probe, reply) in probes.iter().zip(target.run(database, probes)?) {
         if let Reply::Error(why) = reply
             && why.starts_with("NOPERM")
         {
             return Err(Error::Failed(format!(
                 "cannot write key {}: {why}; use a user with ~* +@all",
-                quote(key)
+                quote(probe.key())
             )));
         }
     }

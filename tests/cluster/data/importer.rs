@@ -269,6 +269,9 @@ fn a_restore_changes_nothing_unless_its_user_may_write_every_key() {
             ("~a %R~*", "cannot write key 'b': NOPERM"),
             ("~a ~b ~large", "cannot write key 'mayfly-partial-key:"),
             ("~* -restore", "cannot write key 'a': NOPERM"),
+            ("~* -rename", "'rename' command"),
+            ("~* -renamenx", "'renamenx' command"),
+            ("~* -raft.extend", "'raft.extend' command"),
             ("~* db=0", "NOPERM"),
         ] {
             restore(rules, options, false, why);
