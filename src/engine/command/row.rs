@@ -140,6 +140,8 @@ pub(crate) enum Need<'a> {
     Elements(usize),
     /// An entry that this consumer group has not been given.
     Undelivered(&'a [u8]),
+    /// Only a retry can tell, but all clients with this hash get the same outcome.
+    Alike(u64),
 }
 
 type NeedFinder = for<'a> fn(&[&'a [u8]]) -> Option<Need<'a>>;

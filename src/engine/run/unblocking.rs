@@ -8,7 +8,7 @@ use crate::base::limits::BLOCKED_REPLY_UNCHECKED_BYTES;
 use crate::base::random::Random;
 use crate::engine::base::reply::{Reply, ReplyBound};
 use crate::engine::command::batch::Command;
-use crate::engine::command::{Awaited, spec};
+use crate::engine::command::{Awaited, Need, spec};
 use crate::engine::handlers::context::dispatch::propagate;
 use crate::engine::keyspace::Place;
 use crate::engine::state::blocked::{Due, Waiter};
@@ -95,10 +95,25 @@ impl Engine {
                 if !self.may_unblock(waiter, &place.1) {
                     continue;
                 }
-                self.retry(number, &waiter.clone(), now_ms, random);
+                let waiter = waiter.clone();
+                self.retry(number, &waiter, now_ms, random);
+                if self.speaks_for_queue(number, waiter.deadline_ms) {
+                    continue;
+                }
             }
             firsts.extend(self.waiting.next_in(queue, number).map(|next| Reverse((next, queue))));
         }
+    }
+
+    /// Whether a retry has changed nothing for a client, and would not for the rest of its queue.
+    /// Before it, the client was to be retried at `deadline_ms`.
+    fn speaks_for_queue(&self, number: u64, deadline_ms: Millis) -> bool {
+        let is_alike = |it: &Waiter| matches!(it.need(), Need::Alike(_));
+        self.level().has(Feature::IndexedWaiters)
+            && self
+                .waiting
+                .get(number)
+                .is_some_and(|it| it.deadline_ms >= deadline_ms && is_alike(it))
     }
 
     /// Grants a free lock to the client that has waited longest.

@@ -172,6 +172,7 @@ impl Waiter {
             Need::Nothing => awaited,
             Need::Elements(count) => xxh3_64_with_seed(&(count as u64).to_le_bytes(), awaited),
             Need::Undelivered(group) => xxh3_64_with_seed(group, awaited),
+            Need::Alike(hash) => hash,
         }
     }
 

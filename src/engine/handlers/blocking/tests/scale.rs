@@ -19,6 +19,7 @@ fn a_job_costs_the_same_however_many_workers_wait() {
         ("BLMOVEM q done LEFT RIGHT 0 EXACTLY 2 BULK", "RPUSH q x y z"),
         ("BZPOPMIN q 0", "ZADD q 1 x"),
         ("XREADGROUP GROUP g c{} COUNT 1 BLOCK 0 STREAMS s >", "XADD s * f v"),
+        ("XREADGROUP GROUP g c{} COUNT 1 BLOCK 0 CLAIM 60000 STREAMS s >", "XADD s * f v"),
     ] {
         let [few, many] = [5, 10_000].map(|workers| {
             let mut engine = engine();
@@ -37,6 +38,43 @@ fn a_job_costs_the_same_however_many_workers_wait() {
         // The served client, and the first of two queues after the push and again after the pop.
         assert!(few == many && few.0 <= 5, "{worker}: {few:?}, {many:?}");
         assert!(few.1.starts_with("3=*") && !few.1.contains(' '), "{worker}: {few:?}");
+    }
+}
+
+#[test]
+fn a_write_that_serves_no_reader_looks_at_one_for_each_id() {
+    let mut engine = engine();
+    say(&mut engine, 0, "XADD s 1-0 f v");
+    for session in 1..=100 {
+        let line = format!("XREAD BLOCK 0 STREAMS s {}", if session <= 98 { "9-0" } else { "$" });
+        assert_eq!(say(&mut engine, session, &line), None);
+    }
+    assert_eq!(examined(&mut engine, "EXPIRE s 999"), (2, String::new()));
+    assert_eq!(sessions(&examined(&mut engine, "XADD s 2-0 f v").1), ["99", "100"]);
+    assert_eq!(sessions(&examined(&mut engine, "XADD s 10-0 f v").1).len(), 98);
+}
+
+#[test]
+fn each_waiting_reader_claims_in_time() {
+    for (idle_ms, backdated_ms) in [(50, 0), (5000, 0), (5000, 3000)] {
+        let mut engine = engine();
+        say(&mut engine, 0, "XGROUP CREATE s g $ MKSTREAM");
+        for session in 1..=5 {
+            let line = format!("XREADGROUP GROUP g c COUNT 1 BLOCK 0 CLAIM {idle_ms} STREAMS s >");
+            assert_eq!(say(&mut engine, session, &line), None);
+        }
+        advance(&mut engine, 7);
+        for (id, session) in [("1-0", "1"), ("2-0", "2")] {
+            assert_eq!(sessions(&examined(&mut engine, &format!("XADD s {id} f v")).1), [session]);
+        }
+        if backdated_ms > 0 {
+            say(&mut engine, 0, &format!("XCLAIM s g other 0 1-0 2-0 IDLE {backdated_ms}"));
+        }
+        for (millis, expected) in [(idle_ms - backdated_ms - 1, &[][..]), (1, &["3", "4"])] {
+            advance(&mut engine, millis);
+            engine.expire_due(usize::MAX);
+            assert_eq!(sessions(&served(&mut engine)), expected, "{idle_ms}, {backdated_ms}");
+        }
     }
 }
 

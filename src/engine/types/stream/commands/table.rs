@@ -142,7 +142,7 @@ static COMMANDS: &[CommandSpec] = &[
             maxcount:integer?^8.10.0='MAXCOUNT' maxsize:integer?^8.10.0='MAXSIZE' \
             milliseconds:integer?='BLOCK' streams:block='STREAMS'(key:key#0* id:string*)")
         .keys_at(&[KeySpec::streams(1)]).awaits(Awaited::Stream, Timeout::Option(read::timeout))
-        .costs(Plain).samples(&["BLOCK 0 STREAMS k $"]),
+        .needs(read::need).costs(Plain).samples(&["BLOCK 0 STREAMS k $"]),
     CommandSpec::engine("xreadgroup", -7, WRITE_MOVABLE, Keys::NONE, read::xreadgroup,
         docs("5.0.0", PER_READ, "Reads entries from streams as a consumer in a group."))
         .returns_data()
