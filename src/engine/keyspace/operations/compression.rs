@@ -157,6 +157,16 @@ impl Keyspace {
         }
     }
 
+    /// How far the data may exceed `maxmemory` or a database's limit. While there is a reserve,
+    /// only writes that were already in flight get that far, and compression may make up for them.
+    pub(in crate::engine::keyspace) fn tolerated_bytes(&self) -> usize {
+        if self.imports || self.compression.reserve == ALL_ROOM {
+            0
+        } else {
+            self.compression.reserve
+        }
+    }
+
     pub(crate) fn is_being_imported(&self) -> bool {
         self.imports
     }

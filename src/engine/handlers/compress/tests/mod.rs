@@ -277,3 +277,21 @@ fn a_request_pays_for_decoding_and_for_what_becomes_plain() {
         assert_eq!(flat(&mut engine, "MOVE page 1").starts_with("-OOM"), is_stopped);
     }
 }
+
+#[test]
+fn writes_may_exceed_a_limit_by_the_reserve() {
+    for setting in ["maxmemory 1mb", "maxmemory-databases 0:1mb"] {
+        let mut engine = engine();
+        check(&mut engine, &format!("RAFT.SETTING SET compress-values yes {setting}"), "+OK\r\n");
+        flat(&mut engine, "SETRANGE large 1200000 x");
+        for (reserve, runs) in [
+            ("RESERVE 0", false),
+            ("RESERVE 100000", false),
+            ("RESERVE 500000", true),
+            ("BEHIND 1", false),
+        ] {
+            check(&mut engine, &format!("RAFT.COMPRESS {reserve}"), ":0\r\n");
+            assert_eq!(flat(&mut engine, "SET k v") == "+OK", runs, "{setting}, {reserve}");
+        }
+    }
+}

@@ -166,7 +166,7 @@ impl Compression {
             self.job_bytes = if self.outcome.take().is_some() { 0 } else { self.job_bytes };
             self.worker.take_if(|_| self.job_bytes == 0);
         }
-        self.sweeper.reserve.follow_room(room);
+        self.sweeper.reserve.follow_room(room, growth);
         let is_new_tick = mem::replace(&mut self.checked_ms, now_ms) != now_ms;
         if is_new_tick {
             limit_decoded(keyspace, &shared.ledger);

@@ -57,8 +57,9 @@ impl Reserve {
         self.is_reached() && self.unswept > 0
     }
 
-    pub(crate) fn follow_room(&mut self, room: usize) {
-        self.unswept = self.unswept.saturating_add(self.room.saturating_sub(room));
+    /// `growth` is that of the data, which takes no room while a crowded voter leaves none.
+    pub(crate) fn follow_room(&mut self, room: usize, growth: usize) {
+        self.unswept = self.unswept.saturating_add(self.room.saturating_sub(room).max(growth));
         self.room = room;
     }
 
@@ -122,7 +123,7 @@ mod tests {
             let mut reserve = Reserve::default();
             let (mut used, mut unswept, mut left, mut sweeps) = (0, 0, 0, 0);
             loop {
-                reserve.follow_room(LIMIT.saturating_sub(used));
+                reserve.follow_room(LIMIT.saturating_sub(used), 0);
                 reserve.update(terms(Purpose::Store), left > 0);
                 if !reserve.is_reached() && used > LIMIT {
                     break;
@@ -165,10 +166,20 @@ mod tests {
     }
 
     #[test]
+    fn growth_without_room_makes_writers_wait() {
+        let mut reserve = Reserve::default();
+        for (growth, waits) in [(0, false), (500, false), (500, true)] {
+            reserve.follow_room(0, growth);
+            reserve.update(terms(Purpose::Store), false);
+            assert_eq!(reserve.awaits_sweep(), waits);
+        }
+    }
+
+    #[test]
     fn an_evicting_cache_has_no_reserve_until_it_has_room_again() {
         let mut reserve = Reserve::default();
         let has_reserve = [LIMIT, 5000, 0, 5000, LIMIT / 4].map(|room| {
-            reserve.follow_room(room);
+            reserve.follow_room(room, 0);
             reserve.update(terms(Purpose::Cache), false);
             reserve.bytes() > 0
         });

@@ -50,8 +50,9 @@ impl Keyspace {
     /// Whether a database is above its own limit, and has no key to evict.
     #[inline]
     pub(in crate::engine) fn is_database_full(&self, database: u8) -> bool {
-        self.database_rules().limit(database).is_some_and(|limit| self.memory_in(database) > limit)
-            && !self.can_evict_in(database)
+        let is_over =
+            |limit| self.memory_in(database).saturating_sub(limit) > self.tolerated_bytes();
+        self.database_rules().limit(database).is_some_and(is_over) && !self.can_evict_in(database)
     }
 
     /// The bytes by which a database exceeds the low watermark of its own limit.

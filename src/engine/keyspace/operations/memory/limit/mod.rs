@@ -325,6 +325,9 @@ impl Keyspace {
 
     fn denies_growth_now(&self) -> bool {
         let limit = &self.account.limit;
+        if self.memory() - limit.maxmemory <= self.tolerated_bytes() {
+            return false;
+        }
         if limit.is_cache() && !self.imports {
             return !self.can_evict_to_bound();
         }
