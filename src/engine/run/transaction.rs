@@ -6,7 +6,7 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::work::{Scope, Work};
 use crate::engine::command::batch::{Caller, Command};
 use crate::engine::command::demand::Demand;
-use crate::engine::command::{Flags, KeyAccess, State, resolve, spec, traits};
+use crate::engine::command::{Flags, State, resolve, spec, traits};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::compress::expands;
 use crate::engine::handlers::context::budget::retry::Retry;
@@ -66,20 +66,15 @@ impl Context<'_> {
         self.local.stats.end_group(began, exec);
     }
 
-    /// Whether a full store tries a transaction that also adds data. Redis does not, so a worker
+    /// Whether a full store tries a transaction although it adds data. Redis does not, so a worker
     /// that counts the jobs that it takes can never drain a full queue there.
     pub(super) fn may_drain<'b>(
         &self,
         commands: impl Iterator<Item = Command<'b>> + Clone,
     ) -> bool {
-        let removes = |it: Command<'_>| {
-            !spec(it.id).for_each_key_spec(|key| {
-                !key.access.is_some_and(|access| access.contains(KeyAccess::DELETE))
-            })
-        };
         self.level.has(Feature::Draining)
             && !self.keyspace.can_make_room()
-            && commands.clone().any(|it| !may_grow(&it) && removes(it))
+            && commands.clone().next().is_some_and(|it| spec(it.id).removes_data())
             && commands.clone().all(|it| is_undone(&it))
     }
 

@@ -313,6 +313,12 @@ impl CommandSpec {
         self.is_write() && (self.gives_data() || !self.for_each_key_spec(keeps))
     }
 
+    /// Whether it pops or deletes, and adds nothing.
+    pub(crate) fn removes_data(&self) -> bool {
+        let keeps = |key: &KeySpec| !key.access.is_some_and(|it| it.contains(KeyAccess::DELETE));
+        !self.flags.contains(Flags::DENYOOM) && !self.for_each_key_spec(keeps)
+    }
+
     /// Calls `visit` with each key specification while it returns true. Returns whether it always
     /// did.
     #[inline]

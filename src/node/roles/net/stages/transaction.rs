@@ -22,7 +22,8 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::Reply;
 use crate::engine::command::batch::{Called, Caller};
 use crate::engine::command::table::is_light;
-use crate::engine::command::{CommandId, NodeCommand, SessionCommand, stat_slot};
+use crate::engine::command::{CommandId, NodeCommand, SessionCommand, spec, stat_slot};
+use crate::level::Feature;
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands::{self, Outcome};
 use crate::node::memory::with_bounded_reply;
@@ -37,6 +38,14 @@ use crate::node::shared::mail::{Ended, HeldLocks, Source};
 use crate::node::shared::session::{LocalWork, Session, Transaction};
 
 impl NetRole {
+    /// Whether the client's transaction starts by removing data, so that a full store tries it.
+    #[cold]
+    fn may_drain(&self, client: &Client, next: CommandId) -> bool {
+        let first = client.session.transaction.iter().find_map(|it| it.commands.commands().next());
+        self.env.shared.level().has(Feature::Draining)
+            && spec(first.map_or(next, |it| it.id)).removes_data()
+    }
+
     /// Adds a command to its client's open transaction.
     pub(super) fn queue(&mut self, ring: &mut Ring, client: &mut Client, request: Request<'_>) {
         let Request { id, argv, .. } = request;
@@ -45,8 +54,9 @@ impl NetRole {
         self.admit_bytes(ring, client, growth);
         // The queue uses memory, so Redis rejects any command here, even a read. For a plain
         // client, the shard that runs the transaction decides.
-        let is_full =
-            self.env.shared.apply.denies_growth.load(Ordering::Acquire) && !client.is_plain();
+        let is_full = self.env.shared.apply.denies_growth.load(Ordering::Acquire)
+            && !client.is_plain()
+            && !self.may_drain(client, id);
         let is_monitored =
             self.monitor.has_monitors() && client.is_plain() && request.spec.runs_script();
         // A client that was disconnected has no transaction.
