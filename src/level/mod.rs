@@ -103,7 +103,8 @@ pub(crate) enum Feature {
     /// Forced evictions take very large keys last.
     Retries,
     /// Budgets charge a command for what it allocates or keeps, whatever the size of its keys.
-    /// SUNION does not copy its largest set, and lists that first.
+    /// SUNION does not copy its largest set, and lists that first. A script's long arguments leave
+    /// it less memory.
     ExactCharges,
     /// RESTORE and slot migrations take compressed values in their stored form, and a table adopts
     /// their dictionaries.
@@ -119,7 +120,7 @@ pub(crate) enum Feature {
     /// A batch can chain a client's writes to its blocking command, and skips them if that blocks.
     Chains,
     /// A script may start with a list move or the renewal of a lock while the store is full, and a
-    /// transaction may then add as much as it has removed.
+    /// transaction that starts by removing data may add as much as that frees.
     Draining,
 }
 

@@ -13,6 +13,9 @@ use crate::base::limits::{
 /// The resident memory that a node may need regardless of its data, not counting the log.
 const PROCESS_BYTES: u64 = 48 << 20;
 
+/// A quarter of this must hold an empty Lua state with room to spare.
+pub(crate) const LUA_BYTES_MIN: usize = 6 << 20;
+
 /// What a dense cache leaves at least: for the process, the log and the margins of a 1 GiB node.
 const DENSE_OVERHEAD_BYTES: u64 = 232 << 20;
 
@@ -128,9 +131,7 @@ impl Pools {
 
     /// The Lua memory that a script may use however little headroom there is.
     pub(crate) fn lua_min(self) -> usize {
-        // A quarter of this must hold an empty Lua state with room to spare.
-        const USEFUL_BYTES: usize = 6 << 20;
-        (self.size(Pool::Scratch) as usize / 4 * 3).max(USEFUL_BYTES)
+        (self.size(Pool::Scratch) as usize / 4 * 3).max(LUA_BYTES_MIN)
     }
 
     /// The memory for the hash templates of an RDB file that a node is loading.

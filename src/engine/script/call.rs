@@ -153,6 +153,13 @@ impl<'a, 'b> Caller<'a, 'b> {
         self.slot_rule = Some(rule);
     }
 
+    /// Lowers the limit for the reply to each command.
+    #[cold]
+    pub(crate) fn limit_replies(&mut self, bytes: usize) {
+        let bytes = bytes.min(self.share_bytes).min(SCRIPT_MEMORY_MAX);
+        self.reply.set_bound(ReplyBound::Bytes(bytes));
+    }
+
     /// Whether the script may change replicated state.
     pub(crate) fn may_write(&self) -> bool {
         !self.read_only
@@ -293,6 +300,9 @@ impl<'a, 'b> Caller<'a, 'b> {
     /// Stops recording replies, since the script will not be restarted again.
     pub(crate) fn stop_recording(&mut self) {
         self.records = false;
+        // The budget covers one copy of a long reply, and that is now the recorded one.
+        self.reply.buffer.clear();
+        self.reply.buffer.shrink_to(BUFFER_KEPT);
     }
 
     pub(crate) fn context(&mut self) -> &mut Context<'b> {
@@ -353,6 +363,9 @@ impl<'a, 'b> Caller<'a, 'b> {
             self.replayed_reply = Some(start..end);
             host.charge(steps)?;
             return self.repeat(host, args);
+        }
+        if !self.records && self.recorded.capacity() > BUFFER_KEPT {
+            self.recorded = Vec::new();
         }
         let admitted = self.admit(args);
         let estimated = admitted.as_ref().map_or(0, |(id, _)| self.estimate(*id, &args[1..]));

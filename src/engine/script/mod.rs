@@ -92,7 +92,7 @@ use crate::base::limits::{
 use crate::base::random::Random;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;
-use crate::engine::base::pools;
+use crate::engine::base::pools::{self, LUA_BYTES_MIN};
 use crate::engine::base::settings::SettingKey;
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::budget::account::Account;
@@ -188,6 +188,18 @@ impl Limits {
             allotted_memory: self.allotted_memory.min(spare / ALLOTMENTS_PER_LIMIT),
             spare_memory: Some(spare),
             stops_at_long_text: context.level.has(Feature::Retries),
+            ..self
+        }
+    }
+
+    /// Lowers the limits to `bytes` of Lua memory, which does not include the arguments.
+    #[cold]
+    fn within(self, bytes: usize, input_bytes: usize) -> Self {
+        Self {
+            memory: self.memory.min(bytes),
+            footprint: self.footprint.min(bytes + bytes / 2 + input_bytes),
+            allotted_memory: self.allotted_memory.min(bytes / ALLOTMENTS_PER_LIMIT),
+            spare_memory: self.spare_memory.map(|it| it.min(bytes)),
             ..self
         }
     }
@@ -329,6 +341,11 @@ impl Job<'_> {
             Self::Script { arguments, .. } | Self::Function { arguments, .. } => arguments,
             Self::Compile { .. } | Self::Library { .. } => &[],
         }
+    }
+
+    #[inline]
+    fn input_bytes(&self) -> usize {
+        self.keys().iter().chain(self.arguments()).map(|it| it.len()).sum()
     }
 
     fn source(&self) -> &[u8] {
@@ -533,13 +550,20 @@ fn run(
     let seed = context.random.next();
     let start = context.reply.buffer.len();
     let buffers = std::mem::take(&mut runtime.buffers);
-    let limits = runtime.limits.of_request(context);
+    let (mut limits, input_bytes) = (runtime.limits.of_request(context), job.input_bytes());
+    // A third is for the replies to its commands.
+    let third = context.free_beside_input(input_bytes).map(|it| it / 3);
+    if let Some(third) = third {
+        limits = limits.within(LUA_BYTES_MIN.max(2 * third), input_bytes);
+    }
     let recorded_max = limits.allotted_memory;
     // Give the script its own generator, so that later commands draw the same numbers even on a
     // node that kills it.
     let outer_random = std::mem::replace(context.random, Random::new(seed));
     let mut caller = caller_of(context, job, (flags, is_ro), (buffers, recorded_max));
+    third.inspect(|bytes| caller.limit_replies(*bytes));
     let mut attempt = match caller.account {
+        None if third.is_some_and(|it| 2 * it < LUA_BYTES_MIN) => Attempt::Exceeded(Stop::Budget),
         None => run_first(&mut runtime, &mut caller, job, (limits, seed), start),
         Some(account) => run_again(&mut caller, job, (limits, seed), account)
             .unwrap_or(Attempt::Exceeded(Stop::Budget)),

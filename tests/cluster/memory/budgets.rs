@@ -121,6 +121,44 @@ fn a_script_is_stopped_before_the_holes_between_its_values_fill_the_memory() {
 }
 
 #[test]
+fn transactions_that_count_their_jobs_drain_a_full_store() {
+    let cluster = start([256; 3], "--maxmemory 8mb");
+    cluster.iter().for_each(Node::wait_for_level);
+    let (mut client, push) = (cluster.client(1), format!("RPUSH jobs {}", "j".repeat(100_000)));
+    let jobs = (0..).take_while(|_| matches!(client.call(&push), Value::Integer(_))).count();
+    assert_eq!(client.call("CONFIG SET maxmemory 1mb"), Value::ok());
+    for taken in 1..=jobs as i64 {
+        let replies =
+            client.pipeline(&lines(&["MULTI", "LPOP jobs", "INCR taken", "EXEC"])).unwrap();
+        let Value::Array(results) = &replies[3] else { panic!("{:.200}", replies[3].text()) };
+        assert_eq!(results[1], Value::Integer(taken));
+        if taken == 1 {
+            let other = client.pipeline(&lines(&["MULTI", "INCR taken", "DISCARD"])).unwrap();
+            check_refused(&other[1]);
+        }
+    }
+    assert_eq!(client.call("LLEN jobs"), Value::Integer(0));
+}
+
+#[test]
+fn a_script_with_the_largest_argument_stays_within_the_limit() {
+    let _permit = permit::whole_machine();
+    let mut cluster = start([256; 3], "--script-evaluator no");
+    cluster.iter().for_each(Node::wait_for_level);
+    let (mut client, argument) = (cluster.client(cluster.leader()), vec![b'j'; 33_000_000]);
+    let script = b"redis.call('RPUSH', 'l', ARGV[1]) return redis.call('LPOP', 'l')";
+    for (key, megabytes) in [50, 50, 50, 20].into_iter().enumerate() {
+        let fill = (0..50 * megabytes).map(|it| format!("SETRANGE {key}:{it} 20000 x"));
+        let replies = client.pipeline(&Vec::from_iter(fill)).unwrap();
+        assert!(replies.iter().all(|it| *it == Value::Integer(20_001)));
+        for _ in 0..2 {
+            check_refused(&client.call_argv(&[b"EVAL", script, b"0", &argument]));
+        }
+    }
+    check_unharmed(&mut cluster, 256);
+}
+
+#[test]
 fn a_script_that_takes_the_free_memory_costs_a_cache_no_keys() {
     let _permit = permit::whole_machine();
     let options = "--memory-limit 256mb --maxmemory-policy allkeys-lru --busy-reply-threshold 0";

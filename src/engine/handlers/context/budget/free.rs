@@ -1,8 +1,13 @@
 //! Estimates of the real memory that is free, which are the same on all nodes.
 
+use super::{HOOKED_BYTES_MIN, request_share};
 use crate::engine::base::pools::{Pool, Pools};
 use crate::engine::handlers::Context;
 use crate::engine::keyspace::Keyspace;
+use crate::level::Feature;
+
+/// The log and Lua each hold a script's arguments, and none of its limits covers those copies.
+pub(super) const SCRIPT_INPUT_COPIES: usize = 2;
 
 /// The memory that every voter should have free with this much data.
 pub(super) fn free_bytes(keyspace: &Keyspace, pools: Pools, data_bytes: usize) -> usize {
@@ -41,6 +46,18 @@ fn free_beside(keyspace: &Keyspace, pools: Pools, data_bytes: usize, overhead: u
 }
 
 impl Context<'_> {
+    /// What a script's long arguments and its changes leave free for Lua and for the replies to its
+    /// commands. `None` if the arguments are too short to matter.
+    #[inline]
+    pub(in crate::engine) fn free_beside_input(&self, input_bytes: usize) -> Option<usize> {
+        let keyspace = &*self.keyspace;
+        let counts = input_bytes >= HOOKED_BYTES_MIN
+            && self.level.has(Feature::ExactCharges)
+            && !self.request.is_imported;
+        let free = free_bytes(keyspace, counts.then(|| keyspace.pools())??, keyspace.memory());
+        Some(free.saturating_sub(SCRIPT_INPUT_COPIES * input_bytes + request_share(keyspace)))
+    }
+
     /// The lendable memory that the running request has not used for its changes or its reply.
     pub(in crate::engine) fn unspent_bytes(&self) -> usize {
         let (keyspace, checkpoints) = (&*self.keyspace, &self.entry.checkpoints);

@@ -11,8 +11,8 @@ use crate::engine::command::{lookup, spec};
 use crate::engine::handlers::context::node_memory::MemoryHooks;
 use crate::engine::state::blocked::WaitEnd;
 use crate::engine::testing::{
-    advance, apply, check, check_all, engine, exec, run_batch, run_line, run_words, transaction,
-    walked, words,
+    advance, apply, check, check_all, engine, exec, flat, run_batch, run_line, run_words,
+    transaction, walked, words,
 };
 use crate::numbers::MemberId;
 
@@ -550,6 +550,30 @@ fn the_arguments_of_a_script_leave_less_room_for_its_reply() {
     let reply = run_words(&mut engine, Resp2, &[b"EVAL", script, b"0", &job, &job[..20_000_000]]);
     assert!(reply.starts_with(SCRIPT_OVER_BUDGET.as_bytes()) && keys(&engine) == before);
     assert!(run_words(&mut engine, Resp2, &[b"EVAL", script, b"0", b"short"]).len() > job.len());
+}
+
+#[test]
+fn the_arguments_of_a_script_must_fit_beside_its_work() {
+    const PUSH: &str = "redis.call('RPUSH', 'l', ARGV[1])";
+    let argument = vec![b'j'; 30_000_000];
+    for (megabytes, script, runs) in [
+        (0, format!("{PUSH} return #redis.call('LPOP', 'l')"), true),
+        (50, format!("return {PUSH}"), true),
+        (50, format!("{PUSH} return #redis.call('LPOP', 'l')"), false),
+        (50, "return #ARGV[1]:rep(2)".to_owned(), false),
+        (110, "return #ARGV[1]".to_owned(), true),
+        (150, "return #ARGV[1]".to_owned(), false),
+    ] {
+        let mut engine = engine();
+        (0..megabytes)
+            .for_each(|key| drop(flat(&mut engine, &format!("SETRANGE {key} 1040000 x"))));
+        report(&mut engine, 1, 256, false);
+        let before = engine.keyspace.memory();
+        let reply = run_words(&mut engine, Resp2, &[b"EVAL", script.as_bytes(), b"0", &argument]);
+        let reply = String::from_utf8(reply).unwrap();
+        assert!(reply.starts_with(if runs { ":" } else { "-" }), "{megabytes}, {script}: {reply}");
+        assert!(runs || reply.contains("memory") && engine.keyspace.memory() == before, "{reply}");
+    }
 }
 
 #[test]

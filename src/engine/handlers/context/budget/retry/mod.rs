@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 
 use super::account::{Account, COMMAND_SHARE, LUA_BYTES_MAX};
-use super::free::{free_bytes, lendable_bytes};
+use super::free::{SCRIPT_INPUT_COPIES, free_bytes, lendable_bytes};
 use super::request_share;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::work::{Scope, Work};
@@ -143,10 +143,12 @@ impl Retry {
         let listed = |data_bytes: usize| 3 * data_bytes;
         if let Some(start_bytes) = self.cleanup_start {
             let keyspace = &*context.keyspace;
-            let free = free_bytes(keyspace, pools, start_bytes);
+            let input = context.free_beside_input(self.input_bytes).map_or(0, |_| self.input_bytes);
+            let free = free_bytes(keyspace, pools, start_bytes)
+                .saturating_sub(SCRIPT_INPUT_COPIES * input);
             let [bytes, lendable] = [
                 free.min(listed(start_bytes)).min(LUA_BYTES_MAX),
-                lendable_bytes(keyspace, pools, start_bytes),
+                lendable_bytes(keyspace, pools, start_bytes).saturating_sub(input),
             ]
             .map(|it| it.saturating_sub(self.prepaid));
             let account = Account { bytes, lendable, start_bytes, growth_max: None, arguments: 0 };
