@@ -5,6 +5,12 @@
 //! ends with a new reserve: half of the room that there would be without the values that are still
 //! plain. It reaches 0 only once all values have been tried, and writes are then refused as usual.
 
+use crate::engine::types::string::compression::LENGTHS;
+
+/// With as much again beyond the limit, this holds one of the longest values from each of three
+/// nodes, which may be in flight when the reserve is reached.
+const IN_FLIGHT_BYTES: usize = 2 * *LENGTHS.end();
+
 /// The largest reserve as a share of the limit, as a divisor. Sweeps start at twice as much room.
 pub(super) const LIMIT_SHARE: usize = 8;
 
@@ -99,8 +105,8 @@ impl Reserve {
             Purpose::Import(ahead) => whole.saturating_sub(ahead),
             Purpose::FragmentedStore => (whole / 2).min(self.room).max(bytes_min),
             _ if whole < bytes_min => 0,
-            // More than the room would stop writers although compression is making room.
-            _ => (whole / 2).min(self.room).max(bytes_min / 2),
+            // Far more than the room would stop writers although compression is making room.
+            _ => (whole / 2).min(self.room.max(IN_FLIGHT_BYTES)).max(bytes_min / 2),
         };
         bytes.min(self.bytes_max())
     }
@@ -162,6 +168,17 @@ mod tests {
             assert_eq!((reserve.is_reached(), reserve.awaits_sweep()), (after, false));
             reserve.update(terms(Purpose::Store), false);
             assert_eq!(reserve.bytes(), 0);
+        }
+    }
+
+    #[test]
+    fn a_sweep_that_ends_without_room_leaves_a_reserve_for_the_writes_in_flight() {
+        for (room, expected) in [(1 << 20, IN_FLIGHT_BYTES), (20 << 20, 20 << 20)] {
+            let mut reserve = Reserve::default();
+            reserve.follow_room(room, 100 << 20);
+            reserve.update(Terms { bytes_max: 50 << 20, ..terms(Purpose::Store) }, true);
+            reserve.on_sweep_ended();
+            assert_eq!(reserve.bytes(), expected);
         }
     }
 
