@@ -1,6 +1,6 @@
 //! No request takes a node beyond its memory limit, and large requests that fit still work.
 
-use crate::client::Value;
+use crate::client::{Value, encode};
 use crate::cluster::{Cluster, Layout, Node, check_same_digests};
 use crate::permit;
 use crate::process::{anonymous_memory, cap_address_space, peak_memory};
@@ -154,6 +154,24 @@ fn a_script_with_the_largest_argument_stays_within_the_limit() {
         for _ in 0..2 {
             check_refused(&client.call_argv(&[b"EVAL", script, b"0", &argument]));
         }
+    }
+    check_unharmed(&mut cluster, 256);
+}
+
+#[test]
+fn a_read_whose_copy_does_not_fit_costs_only_its_connection() {
+    let _permit = permit::whole_machine();
+    let mut cluster = start([256; 3], "");
+    let (mut client, key) = (cluster.client(0), vec![b'k'; 29_000_000]);
+    assert_eq!(client.call_argv(&[b"EXISTS", &key]), Value::Integer(0));
+    for batch in 0..185 {
+        let fill = (0..52).map(|it| format!("SETRANGE {batch}:{it} 20000 x"));
+        client.pipeline(&Vec::from_iter(fill)).unwrap();
+    }
+    for keys in [vec![&key[..]], key.chunks(300_000).collect()] {
+        let mut reader = cluster.client(1);
+        let request = encode(&[&[&b"EXISTS"[..]], &keys[..]].concat());
+        assert!(reader.send(&request).and_then(|()| reader.receive()).is_err());
     }
     check_unharmed(&mut cluster, 256);
 }

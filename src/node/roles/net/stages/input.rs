@@ -184,14 +184,15 @@ impl NetRole {
         }
     }
 
-    /// Makes room for the copies of a large request: in the batch, and in its archive.
+    /// Makes room for the copies of a large request: in the batch, and in its archive. Only the
+    /// batch of a read copies the attachments, and it grows by doubling for all but the first.
     #[cold]
     pub(super) fn admit_request(
         &mut self,
         ring: &mut Ring,
         client: &mut Client,
-        argv: &[&[u8]],
-        bytes: usize,
+        (argv, bytes): (&[&[u8]], usize),
+        is_read: bool,
     ) -> bool {
         // Each argument may become a subscription or a tracked prefix.
         let is_indexed = lookup(argv[0]).is_some_and(|id| match spec(id).handler {
@@ -199,11 +200,12 @@ impl NetRole {
             _ => false,
         });
         let indexed = argv.iter().filter(|_| is_indexed).map(|name| Subscriptions::bytes_of(name));
-        self.admit_bytes(
-            ring,
-            client,
-            2 * (bytes - client.parse.long_bytes()) + indexed.sum::<usize>(),
-        )
+        let first = client.parse.long().first().map_or(0, |it| it.buffer.len());
+        let copies = match is_read {
+            true => 2 * bytes - first,
+            false => 2 * (bytes - client.parse.long_bytes()),
+        };
+        self.admit_bytes(ring, client, copies + indexed.sum::<usize>())
     }
 
     /// Dispatches a command with large arguments, which `bytes` does not include.

@@ -182,7 +182,7 @@ impl NetRole {
         bytes: usize,
     ) -> Result<(), Reason> {
         if client.session.face == ListenerKind::Discovery {
-            if self.admit_request(ring, client, argv, bytes) {
+            if self.admit_request(ring, client, (argv, bytes), false) {
                 self.run_discovery(ring, client, argv);
             }
             return Ok(());
@@ -230,8 +230,13 @@ impl NetRole {
     ) -> Result<(), Reason> {
         let Self { gate, pass, forwarding, waits, users, pool, drain, env, .. } = self;
         let context = gate::Context { ring, pass, forwarding, waits, users, pool, drain, env };
+        let Request { spec, argv, bytes, .. } = request;
+        let is_read = |action| match action {
+            Action::Submit => !spec.changes(argv),
+            _ => matches!(action, Action::SubmitAsRead),
+        };
         match gate.decide_large(client, request, context) {
-            Ok(action) if self.admit_request(ring, client, request.argv, request.bytes) => {
+            Ok(action) if self.admit_request(ring, client, (argv, bytes), is_read(action)) => {
                 self.gate.room.redeem(client, &mut self.pass, &self.env);
                 self.run(ring, client, request, action);
             }
