@@ -10,7 +10,7 @@ use crate::engine::command::{Flags, State, resolve, spec, traits};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::compress::expands;
 use crate::engine::handlers::context::budget::retry::Retry;
-use crate::engine::handlers::context::budget::{Budget, growth_bound};
+use crate::engine::handlers::context::budget::{Budget, growth_bound, input_bytes};
 use crate::engine::handlers::context::dispatch::propagate;
 use crate::engine::handlers::context::rollback::Failure;
 use crate::level::Feature;
@@ -132,6 +132,10 @@ impl Context<'_> {
         let (start, mut retry) = (self.reply.buffer.len(), None);
         self.checkpoint();
         self.entry.checkpoints.budget = budget;
+        if again.clone().any(|it| spec(it.id).runs_script()) {
+            let sizes = again.clone().map(|it| input_bytes(&it.arguments));
+            self.entry.checkpoints.input_bytes = sizes.sum();
+        }
         self.run_until_failure(commands, measured);
         while let Some(failure) = self.entry.checkpoints.failure() {
             if failure == Failure::Panic {

@@ -97,7 +97,7 @@ use crate::engine::base::settings::SettingKey;
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::budget::account::Account;
 use crate::engine::handlers::context::budget::retry::Retry;
-use crate::engine::handlers::context::budget::{request_share, unused_bytes};
+use crate::engine::handlers::context::budget::{input_bytes, request_share, unused_bytes};
 use crate::engine::handlers::context::database_limit;
 use crate::engine::state::scripts::shebang;
 use crate::level::Feature;
@@ -345,7 +345,7 @@ impl Job<'_> {
 
     #[inline]
     fn input_bytes(&self) -> usize {
-        self.keys().iter().chain(self.arguments()).map(|it| it.len()).sum()
+        input_bytes(self.keys()) + input_bytes(self.arguments())
     }
 
     fn source(&self) -> &[u8] {

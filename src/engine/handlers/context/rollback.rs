@@ -36,6 +36,8 @@ pub(in crate::engine) struct Checkpoints {
     pub(super) result_bytes: usize,
     /// See [`Context::charge_arguments`].
     pub(super) argument_bytes: usize,
+    /// The size of the transaction, if it has a script.
+    pub(crate) input_bytes: usize,
     /// Why the whole request must be rolled back. Cleared with the outermost checkpoint.
     failure: Option<Failure>,
     /// What it has lacked when it last exceeded a limit.
@@ -111,7 +113,7 @@ impl Checkpoints {
         let checkpoint = self.open.pop().expect("invariant: a checkpoint is open");
         if self.open.is_empty() {
             (self.failure, self.result_bytes, self.argument_bytes) = (None, 0, 0);
-            (self.lack, self.account) = (Lack::Unknown, None);
+            (self.lack, self.account, self.input_bytes) = (Lack::Unknown, None, 0);
         }
         checkpoint
     }

@@ -9,6 +9,13 @@ use crate::level::Feature;
 /// The log and Lua each hold a script's arguments, and none of its limits covers those copies.
 pub(super) const SCRIPT_INPUT_COPIES: usize = 2;
 
+/// The size of one copy of these arguments, with their lengths, references and headers.
+#[inline]
+pub(in crate::engine) fn input_bytes(arguments: &[&[u8]]) -> usize {
+    const OVERHEAD_BYTES: usize = 48;
+    arguments.iter().map(|it| it.len() + OVERHEAD_BYTES).sum()
+}
+
 /// The memory that every voter should have free with this much data.
 pub(super) fn free_bytes(keyspace: &Keyspace, pools: Pools, data_bytes: usize) -> usize {
     free_beside(keyspace, pools, data_bytes, data_bytes / 16)
@@ -47,15 +54,19 @@ fn free_beside(keyspace: &Keyspace, pools: Pools, data_bytes: usize, overhead: u
 
 impl Context<'_> {
     /// What a script's long arguments and its changes leave free for Lua and for the replies to its
-    /// commands. `None` if the arguments are too short to matter.
+    /// commands. The log also holds the rest of its transaction. `None` if all that is too short to
+    /// matter.
     #[inline]
     pub(in crate::engine) fn free_beside_input(&self, input_bytes: usize) -> Option<usize> {
         let keyspace = &*self.keyspace;
-        let counts = input_bytes >= HOOKED_BYTES_MIN
+        let rest = self.entry.checkpoints.input_bytes.saturating_sub(input_bytes);
+        let counts = input_bytes + rest >= HOOKED_BYTES_MIN
             && self.level.has(Feature::ExactCharges)
             && !self.request.is_imported;
         let free = free_bytes(keyspace, counts.then(|| keyspace.pools())??, keyspace.memory());
-        Some(free.saturating_sub(SCRIPT_INPUT_COPIES * input_bytes + request_share(keyspace)))
+        Some(
+            free.saturating_sub(SCRIPT_INPUT_COPIES * input_bytes + rest + request_share(keyspace)),
+        )
     }
 
     /// The lendable memory that the running request has not used for its changes or its reply.

@@ -24,6 +24,7 @@ pub(in crate::engine) mod account;
 mod free;
 pub(in crate::engine) mod retry;
 
+pub(in crate::engine) use self::free::input_bytes;
 use self::retry::Lack;
 use super::database_limit;
 use crate::base::limits::{

@@ -577,6 +577,24 @@ fn the_arguments_of_a_script_must_fit_beside_its_work() {
 }
 
 #[test]
+fn a_script_also_pays_for_many_arguments_and_for_its_transaction() {
+    let mut engine = engine();
+    (0..185).for_each(|key| drop(flat(&mut engine, &format!("SETRANGE {key} 1040000 x"))));
+    report(&mut engine, 1, 256, false);
+    let script = |arguments: Vec<Vec<u8>>| [words("EVAL return(1) 0"), arguments].concat();
+    for (scripts, count, len, runs) in [
+        (1, 10_000, 1, true),
+        (1, 400_000, 1, false),
+        (10, 1, 400_000, true),
+        (70, 1, 400_000, false),
+    ] {
+        let batch = transaction(&vec![script(vec![vec![b'x'; len]; count]); scripts]);
+        let reply = apply(&mut engine, &batch);
+        assert_eq!(!reply.contains("OOM"), runs, "{scripts}, {count}: {reply:.200}");
+    }
+}
+
+#[test]
 fn the_undo_steps_of_a_large_value_are_charged() {
     let mut engine = engine();
     eval(&mut engine, "for i = 1, 2000 do redis.call('HSET', 'h', i, ('x'):rep(1e4)) end");

@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 
 use super::account::{Account, COMMAND_SHARE, LUA_BYTES_MAX};
-use super::free::{SCRIPT_INPUT_COPIES, free_bytes, lendable_bytes};
+use super::free::{SCRIPT_INPUT_COPIES, free_bytes, input_bytes, lendable_bytes};
 use super::request_share;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::work::{Scope, Work};
@@ -67,7 +67,7 @@ pub(in crate::engine) struct Retry {
 impl Retry {
     pub(crate) fn of_script(context: &Context<'_>, keys: &[&[u8]], arguments: &[&[u8]]) -> Self {
         let mut retry = Self { may_evict: true, ..Self::default() };
-        retry.input_bytes = keys.iter().chain(arguments).map(|it| it.len()).sum();
+        retry.input_bytes = input_bytes(keys) + input_bytes(arguments);
         keys.iter().for_each(|key| retry.spare(context.keyspace, context.database, key));
         retry
     }
