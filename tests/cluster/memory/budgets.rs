@@ -3,7 +3,7 @@
 use crate::client::{Value, encode};
 use crate::cluster::{Cluster, Layout, Node, check_same_digests};
 use crate::permit;
-use crate::process::{anonymous_memory, cap_address_space, peak_memory};
+use crate::process::{anonymous_memory, cap_address_space, peak_anonymous_memory, peak_memory};
 use crate::scenarios::report;
 use crate::wait::{self, LONG};
 
@@ -168,12 +168,13 @@ fn a_read_whose_copy_does_not_fit_costs_only_its_connection() {
         let fill = (0..52).map(|it| format!("SETRANGE {batch}:{it} 20000 x"));
         client.pipeline(&Vec::from_iter(fill)).unwrap();
     }
-    for keys in [vec![&key[..]], key.chunks(300_000).collect()] {
+    for keys in [vec![&key[..]], key.chunks(300_000).collect(), vec![&key[..1]; 1_000_000]] {
         let mut reader = cluster.client(1);
         let request = encode(&[&[&b"EXISTS"[..]], &keys[..]].concat());
         assert!(reader.send(&request).and_then(|()| reader.receive()).is_err());
     }
-    check_unharmed(&mut cluster, 256);
+    cluster.check_alive();
+    assert!(peak_anonymous_memory(cluster[1].pid()) < 256 * MB);
 }
 
 #[test]

@@ -226,6 +226,16 @@ pub fn parse(
     }
 }
 
+/// At most how many arguments of the request at the start of `input` have arrived.
+pub(crate) fn arguments_max(input: &[u8]) -> usize {
+    match (input.first(), number_line(input, 1)) {
+        (Some(b'*'), Line::Number(count, _)) => {
+            usize::try_from(count).unwrap_or(0).min(input.len() / ARGUMENT_BYTES_MIN)
+        }
+        _ => 0,
+    }
+}
+
 /// Unless it returns true, it resets `bytes_min`.
 #[inline(never)]
 fn is_still_incomplete(
