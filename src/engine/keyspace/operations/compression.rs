@@ -455,6 +455,7 @@ impl Keyspace {
             let ids = it.used_slots().iter().map(|slot| slot.as_ref().map(|it| it.id()));
             if it.len() == 0 { 0 } else { digest_of(&(database, Vec::from_iter(ids), it.current)) }
         };
+        // Negated, so that `ALL_ROOM` counts as 1, as in the digest of level 8.
         let reserve = self.compression.reserve.wrapping_neg() as u128;
         self.numbers().map(digest).fold(reserve, u128::wrapping_add)
     }

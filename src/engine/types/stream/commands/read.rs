@@ -306,7 +306,7 @@ pub(super) fn group_timeout<'a>(args: &[&'a [u8]]) -> Option<&'a [u8]> {
     Request::parse(args, true).ok()?.block
 }
 
-/// Readers fare alike if they wait for the same ids in the same streams.
+/// Readers get the same outcome if they wait for the same ids in the same streams.
 pub(super) fn need<'a>(args: &[&'a [u8]]) -> Option<Need<'a>> {
     let Request { keys, ids, .. } = Request::parse(args, false).ok()?;
     Some(Need::Alike(digest_of(&(keys, ids)) as u64))

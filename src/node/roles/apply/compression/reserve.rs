@@ -1,7 +1,7 @@
 //! The leader's choice of the *reserve*: the room that must stay free until more is compressed.
 //!
 //! It is replicated, and writes that add data wait on every node while the room is smaller. So they
-//! stop without any word from the leader, and go on as fast as compression makes room. Each sweep
+//! stop without a message from the leader, and resume as fast as compression makes room. Each sweep
 //! ends with a new reserve: half of the room that there would be without the values that are still
 //! plain. It reaches 0 only once all values have been tried, and writes are then refused as usual.
 
