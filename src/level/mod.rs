@@ -86,6 +86,12 @@ pub(crate) use rise::{Obstacle, Party, next};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Level(u32);
 
+impl Default for Level {
+    fn default() -> Self {
+        Self::LOWEST
+    }
+}
+
 /// A feature that the lowest level lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Feature {

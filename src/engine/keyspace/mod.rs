@@ -38,6 +38,7 @@ use crate::engine::base::deadline::StoredDeadline;
 use crate::engine::base::steps::Steps;
 use crate::engine::types::encoding_limits::EncodingLimits;
 use crate::engine::types::hyperloglog::Estimates;
+use crate::level::Level;
 use crate::numbers::Millis;
 use crate::shard::Layout;
 use databases::{Database, Databases};
@@ -94,6 +95,8 @@ pub struct Keyspace {
     /// The same, except that it is not zero during an import's unit.
     entry_clock_ms: Millis,
     pub(crate) steps: Steps,
+    /// A copy of the cluster level.
+    pub(in crate::engine) level: Level,
     version: u64,
     /// The active snapshot iterator. Code that modifies or removes an entry must first check
     /// whether the iterator still needs it.

@@ -165,7 +165,7 @@ impl Engine {
     /// snapshot does not include its level.
     pub fn set_level(&mut self, level: Level) {
         self.replicated.level = level;
-        self.replicated.keyspace.set_stored_forms(level.has(crate::level::Feature::StoredForms));
+        self.replicated.keyspace.level = level;
     }
 
     /// Limits the size of replies to blocked clients. With a limit, replies are built only for this

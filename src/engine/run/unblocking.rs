@@ -95,9 +95,8 @@ impl Engine {
                 if !self.may_unblock(waiter, &place.1) {
                     continue;
                 }
-                let waiter = waiter.clone();
-                self.retry(number, &waiter, now_ms, random);
-                if self.speaks_for_queue(number, waiter.deadline_ms) {
+                self.retry(number, &waiter.clone(), now_ms, random);
+                if self.speaks_for_queue(number) {
                     continue;
                 }
             }
@@ -105,15 +104,10 @@ impl Engine {
         }
     }
 
-    /// Whether a retry has changed nothing for a client, and would not for the rest of its queue.
-    /// Before it, the client was to be retried at `deadline_ms`.
-    fn speaks_for_queue(&self, number: u64, deadline_ms: Millis) -> bool {
-        let is_alike = |it: &Waiter| matches!(it.need(), Need::Alike(_));
+    /// Whether a retry has left a client blocked, and would do the same for the rest of its queue.
+    fn speaks_for_queue(&self, number: u64) -> bool {
         self.level().has(Feature::IndexedWaiters)
-            && self
-                .waiting
-                .get(number)
-                .is_some_and(|it| it.deadline_ms >= deadline_ms && is_alike(it))
+            && self.waiting.get(number).is_some_and(|it| matches!(it.need(), Need::Alike(_)))
     }
 
     /// Grants a free lock to the client that has waited longest.

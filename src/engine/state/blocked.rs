@@ -9,7 +9,8 @@
 //!
 //! A key has one [`Queue`] for each thing that its clients need, such as an entry for their
 //! consumer group. If the key has nothing for the first client of a queue, it has nothing for the
-//! others, so the cost of a write does not depend on how many clients stay blocked.
+//! others, so the cost of a write does not depend on how many clients stay blocked. Only the first
+//! therefore knows when the next pending entry can be claimed, and it passes that on as it leaves.
 //!
 //! Each retry first checks the permissions of the client's user. If they have been
 //! revoked, the client gets NOPERM and the data is left for the next client.
@@ -33,6 +34,7 @@ use crate::engine::base::skew::Skew;
 use crate::engine::command::batch::{Arguments, Batch, Caller};
 use crate::engine::command::{Awaited, CommandId, Need, keys_of, spec};
 use crate::engine::keyspace::{Keyspace, Place, SessionId};
+use crate::level::Feature;
 use crate::numbers::{MemberId, Millis};
 
 /// A blocked client and its command.
@@ -159,6 +161,11 @@ impl Waiter {
         spec(self.command).awaits == Some(Awaited::Lock)
     }
 
+    /// Whether its deadline is the time of a retry. See [`UNTIL`].
+    fn is_claiming(&self) -> bool {
+        self.end_and_arguments().1.len() < self.arguments.len()
+    }
+
     pub(in crate::engine) fn need(&self) -> Need<'_> {
         let arguments = || self.end_and_arguments().1.iter().map(|it| &**it);
         let find = spec(self.command).need;
@@ -188,8 +195,8 @@ impl Waiter {
     }
 
     pub(super) fn follow_step(&mut self, step: Skew) {
-        let (end_ms, said) = self.end_and_arguments();
-        if said.len() == self.arguments.len() {
+        let (end_ms, _) = self.end_and_arguments();
+        if !self.is_claiming() {
             self.deadline_ms = step.translate(end_ms);
             return;
         }
@@ -290,6 +297,7 @@ impl BlockedClients {
         self.by_session.remove(&waiter.session);
         self.deadlines.remove(&(waiter.deadline_ms, number));
         let need = waiter.need_hash();
+        let has_timer = waiter.is_claiming() && keyspace.level.has(Feature::IndexedWaiters);
         for key in &waiter.keys {
             keyspace.end_waiting(waiter.database, key);
             let place = (waiter.database, key.clone());
@@ -304,10 +312,21 @@ impl BlockedClients {
                 self.queues.remove(&(Queue { key, need }, number));
                 if self.first_from(Queue { key, need: 0 }, 0).is_none() {
                     self.by_key.remove(&place);
+                } else if has_timer {
+                    self.retry_first_by(Queue { key, need }, waiter.deadline_ms);
                 }
             }
         }
         Some(waiter)
+    }
+
+    /// Has the first client of a queue of claiming readers retried at `deadline_ms` or earlier.
+    fn retry_first_by(&mut self, queue: Queue, deadline_ms: Millis) {
+        if let Some((_, number)) = self.first_from(queue, 0).filter(|it| it.0 == queue)
+            && self.get(number).is_some_and(|it| it.is_claiming() && it.deadline_ms > deadline_ms)
+        {
+            self.put_off(number, deadline_ms);
+        }
     }
 
     fn drop_session(&mut self, keyspace: &mut Keyspace, session: SessionId) {

@@ -15,6 +15,7 @@ use crate::engine::types::string::compression::{
 };
 use crate::engine::types::string::{Digits, StringRef, StringValue};
 use crate::engine::types::value::{Value, ValueRef};
+use crate::level::Feature;
 
 /// Reading a record takes about as long as checking this many slots.
 const SLOTS_PER_RECORD: usize = 32;
@@ -26,8 +27,6 @@ pub(crate) const ALL_ROOM: usize = usize::MAX;
 pub(in crate::engine) struct Compression {
     /// `compress-values`.
     pub(crate) is_enabled: bool,
-    /// [`Feature::StoredForms`](crate::level::Feature::StoredForms).
-    has_stored_forms: bool,
     /// Replicated: writers wait for compression while there is less [room](Keyspace::plain_room).
     reserve: usize,
     /// A node-local shortcut: without it, no table has a dictionary and there is no reserve.
@@ -105,11 +104,7 @@ impl Keyspace {
     }
 
     pub(in crate::engine) fn has_stored_forms(&self) -> bool {
-        self.compression.has_stored_forms
-    }
-
-    pub(in crate::engine) fn set_stored_forms(&mut self, has_them: bool) {
-        self.compression.has_stored_forms = has_them;
+        self.level.has(Feature::StoredForms)
     }
 
     /// The plain length of the frames that the cluster's level expects.

@@ -20,6 +20,7 @@ fn a_job_costs_the_same_however_many_workers_wait() {
         ("BZPOPMIN q 0", "ZADD q 1 x"),
         ("XREADGROUP GROUP g c{} COUNT 1 BLOCK 0 STREAMS s >", "XADD s * f v"),
         ("XREADGROUP GROUP g c{} COUNT 1 BLOCK 0 CLAIM 60000 STREAMS s >", "XADD s * f v"),
+        ("XREADGROUP GROUP g c{} COUNT 1 BLOCK 0 CLAIM 50 STREAMS s >", "XADD s * f v"),
     ] {
         let [few, many] = [5, 10_000].map(|workers| {
             let mut engine = engine();
@@ -74,6 +75,35 @@ fn each_waiting_reader_claims_in_time() {
             advance(&mut engine, millis);
             engine.expire_due(usize::MAX);
             assert_eq!(sessions(&served(&mut engine)), expected, "{idle_ms}, {backdated_ms}");
+        }
+    }
+}
+
+#[test]
+fn the_next_reader_claims_in_time_if_the_first_has_left() {
+    for (first, is_cancelled) in [
+        ("BLOCK 1000 CLAIM 5000 STREAMS s >", false),
+        ("BLOCK 1000 CLAIM 5000 STREAMS other s > >", false),
+        ("BLOCK 0 CLAIM 5000 STREAMS s >", true),
+    ] {
+        let mut engine = engine();
+        say(&mut engine, 0, "XGROUP CREATE s g $ MKSTREAM");
+        say(&mut engine, 0, "XGROUP CREATE other g $ MKSTREAM");
+        say(&mut engine, 0, "XADD s 1-0 f v");
+        say(&mut engine, 0, "XREADGROUP GROUP g owner STREAMS s >");
+        let other = "BLOCK 0 CLAIM 5000 STREAMS s >";
+        for (session, options) in (1..).zip([first, other, other]) {
+            assert_eq!(say(&mut engine, session, &format!("XREADGROUP GROUP g c {options}")), None);
+        }
+        say(&mut engine, 0, "XCLAIM s g owner 0 1-0 IDLE 3000");
+        if is_cancelled {
+            assert_eq!(say(&mut engine, 1, "BLPOP elsewhere 0"), None);
+        }
+        let timed_out = if is_cancelled { &[][..] } else { &["1"] };
+        for (millis, expected) in [(1999, timed_out), (1, &["2"]), (4999, &[]), (1, &["3"])] {
+            advance(&mut engine, millis);
+            engine.expire_due(usize::MAX);
+            assert_eq!(sessions(&served(&mut engine)), expected, "{first}, {millis}");
         }
     }
 }

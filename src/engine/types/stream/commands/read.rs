@@ -26,9 +26,6 @@ use crate::numbers::Millis;
 /// What a new pending entry allocates with its indexes. Its undo step takes as much again.
 const PENDING_HEAP_BYTES: usize = 144;
 
-/// See [`Request::polled_ms`].
-const POLL_INTERVAL_MS_MIN: Millis = 1000;
-
 /// The arguments of both commands.
 struct Request<'a, 'b> {
     /// The group and the consumer in it, for XREADGROUP.
@@ -232,21 +229,14 @@ impl<'a, 'b> Request<'a, 'b> {
         ids.filter(|id| log.get(*id).is_some()).take(self.count).collect()
     }
 
-    /// The idle time of CLAIM, if it is long enough for the reader to be retried at that interval.
-    /// It then learns of each later delivery in time, so writes need not retry it for that.
-    fn polled_ms(&self) -> Option<Millis> {
-        self.claim_ms.filter(|idle_ms| *idle_ms >= POLL_INTERVAL_MS_MIN)
-    }
-
-    /// The time at which the next pending entry can be claimed, or at which to check again.
+    /// The time at which the next pending entry can be claimed.
     fn next_claim(
         &self,
         context: &mut Context<'_>,
         streams: &[(&[u8], Start)],
     ) -> Result<Option<Millis>> {
         let Some((idle_ms, (group, _))) = self.claim_ms.zip(self.reader) else { return Ok(None) };
-        let polled_ms = self.polled_ms().filter(|_| context.level.has(Feature::IndexedWaiters));
-        let mut next_ms = polled_ms.map(|ms| context.now_ms.saturating_add(ms));
+        let mut next_ms = None;
         for (key, _) in streams.iter().filter(|(_, start)| *start == Start::Undelivered) {
             let stream = context.keyspace.change_quietly::<Stream>(context.database, key)?;
             let group = stream.and_then(|stream| stream.groups.get_mut(group));
@@ -312,13 +302,13 @@ pub(super) fn need<'a>(args: &[&'a [u8]]) -> Option<Need<'a>> {
     Some(Need::Alike(digest_of(&(keys, ids)) as u64))
 }
 
-/// A reader with a short CLAIM is retried at every change, which may bring its next claim forward.
+/// Any change may bring the next claim forward, which only a retry can tell.
 pub(super) fn group_need<'a>(args: &[&'a [u8]]) -> Option<Need<'a>> {
     let request = Request::parse(args, true).ok()?;
     let group = request.reader?.0;
     match request.claim_ms {
         None => Some(Need::Undelivered(group)),
-        Some(_) => Some(Need::Alike(digest_of(&(group, request.polled_ms()?)) as u64)),
+        Some(idle_ms) => Some(Need::Alike(digest_of(&(group, idle_ms)) as u64)),
     }
 }
 
