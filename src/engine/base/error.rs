@@ -32,6 +32,11 @@ pub enum CommandError {
          less at a time."
     )]
     ReplyTooLarge,
+    #[error(
+        "OOM the request is too large for the free memory of this node, and did not run. Split it \
+         up."
+    )]
+    RequestTooLarge,
     #[error("ERR internal error: the command panicked. See the server log, and please report it.")]
     Panic,
     #[error("READONLY You can't write against a read only replica.")]

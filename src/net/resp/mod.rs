@@ -5,5 +5,5 @@
 mod inline;
 mod parse;
 
-pub(crate) use parse::arguments_max;
 pub use parse::{Arguments, Authentication, Limits, ParseState, Parsed, ProtocolError, parse};
+pub(crate) use parse::{arguments_max, scan};

@@ -158,23 +158,54 @@ fn a_script_with_the_largest_argument_stays_within_the_limit() {
     check_unharmed(&mut cluster, 256);
 }
 
-#[test]
-fn a_read_whose_copy_does_not_fit_costs_only_its_connection() {
-    let _permit = permit::whole_machine();
-    let mut cluster = start([256; 3], "");
-    let (mut client, key) = (cluster.client(0), vec![b'k'; 29_000_000]);
-    assert_eq!(client.call_argv(&[b"EXISTS", &key]), Value::Integer(0));
+/// Three nodes of 256 MiB, with as much data as a store can hold.
+fn full_store(layout: Layout) -> Cluster {
+    let cluster = Cluster::start_with(layout, "--memory-limit 256mb");
+    wait_for_ceiling(&cluster, 256);
+    let mut client = cluster.client(0);
     for batch in 0..185 {
         let fill = (0..52).map(|it| format!("SETRANGE {batch}:{it} 20000 x"));
         client.pipeline(&Vec::from_iter(fill)).unwrap();
     }
-    for keys in [vec![&key[..]], key.chunks(300_000).collect(), vec![&key[..1]; 1_000_000]] {
-        let mut reader = cluster.client(1);
-        let request = encode(&[&[&b"EXISTS"[..]], &keys[..]].concat());
-        assert!(reader.send(&request).and_then(|()| reader.receive()).is_err());
+    cluster
+}
+
+fn exists(keys: &[&[u8]]) -> Vec<u8> {
+    encode(&[&[&b"EXISTS"[..], b"0:0"], keys].concat())
+}
+
+#[test]
+fn a_full_store_serves_a_read_with_large_arguments() {
+    let _permit = permit::whole_machine();
+    let (mut cluster, key) = (full_store(Layout::Folded), vec![b'k'; 20_000_000]);
+    let mut client = cluster.client(1);
+    for keys in [vec![&key[..]], key.chunks(300_000).collect()] {
+        client.send(&exists(&keys)).unwrap();
+        assert_eq!(client.receive().unwrap(), Value::Integer(1));
     }
     cluster.check_alive();
     assert!(peak_anonymous_memory(cluster[1].pid()) < 256 * MB);
+}
+
+#[test]
+fn a_request_that_does_not_fit_is_refused_and_keeps_its_connection() {
+    let _permit = permit::whole_machine();
+    for layout in [Layout::Folded, Layout::Split] {
+        let mut cluster = full_store(layout);
+        let (mut client, ping) = (cluster.client(1), encode(&[b"PING"]));
+        // The first is refused after it has been parsed, and the second before.
+        for (count, key) in [(600_000, &b"k"[..]), (1_000_000, b"0123456789")] {
+            client.send(&[exists(&vec![key; count]), ping.clone()].concat()).unwrap();
+            let refusal = client.receive().unwrap().text();
+            assert!(refusal.contains("OOM the request is too large"), "{count}: {refusal}");
+            assert_eq!(client.receive().unwrap().text(), "PONG");
+        }
+        client.send(&exists(&vec![&b"k"[..]; 50_000])).unwrap();
+        assert_eq!(client.receive().unwrap(), Value::Integer(1));
+        assert_eq!(client.info("evicted_clients").unwrap(), "0");
+        cluster.check_alive();
+        assert!(peak_anonymous_memory(cluster[1].pid()) < 256 * MB);
+    }
 }
 
 #[test]

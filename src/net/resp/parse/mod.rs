@@ -214,14 +214,14 @@ pub fn parse(
     state: &mut ParseState,
     arguments: &mut Arguments,
 ) -> Result<Parsed, ProtocolError> {
-    if state.bytes_min > 0 && is_still_incomplete(input, limits, state, arguments) {
+    if state.bytes_min > 0 && is_still_incomplete(input, limits, state) {
         return Ok(Parsed::Incomplete);
     }
     state.cut = None;
     arguments.clear();
     match input.first() {
         None => Ok(Parsed::Incomplete),
-        Some(b'*') => parse_array(input, limits, state, arguments),
+        Some(b'*') => parse_array(input, limits, state, Some(arguments)),
         Some(_) => parse_inline(input, arguments),
     }
 }
@@ -236,21 +236,31 @@ pub(crate) fn arguments_max(input: &[u8]) -> usize {
     }
 }
 
-/// Unless it returns true, it resets `bytes_min`.
+/// Like [`parse`] for a request that is an array, but allocates nothing. It scans only what is new.
 #[inline(never)]
-fn is_still_incomplete(
+pub(crate) fn scan(
     input: &[u8],
     limits: &Limits,
     state: &mut ParseState,
-    arguments: &mut Arguments,
-) -> bool {
+) -> Result<Parsed, ProtocolError> {
     if input.len() < state.bytes_min {
-        return true;
+        return Ok(Parsed::Incomplete);
     }
-    (state.bytes_min, state.cut) = (0, None);
-    arguments.clear();
-    state.rest.0 > REPARSED_BYTES_MAX
-        && parse_arguments(input, state.rest, limits, state, arguments) == Ok(Parsed::Incomplete)
+    state.cut = None;
+    match std::mem::take(&mut state.bytes_min) {
+        0 => parse_array(input, limits, state, None),
+        _ => parse_arguments(input, state.rest, limits, state, None),
+    }
+}
+
+/// Unless it returns true, it resets `bytes_min`.
+#[inline(never)]
+fn is_still_incomplete(input: &[u8], limits: &Limits, state: &mut ParseState) -> bool {
+    if state.rest.0 > REPARSED_BYTES_MAX || input.len() < state.bytes_min {
+        return scan(input, limits, state) == Ok(Parsed::Incomplete);
+    }
+    state.bytes_min = 0;
+    false
 }
 
 #[inline(always)]
@@ -258,7 +268,7 @@ fn parse_array(
     input: &[u8],
     limits: &Limits,
     state: &mut ParseState,
-    arguments: &mut Arguments,
+    arguments: Option<&mut Arguments>,
 ) -> Result<Parsed, ProtocolError> {
     let (count, at) = match number_line(input, 1) {
         Line::Number(count, next) => (count, next),
@@ -285,7 +295,7 @@ fn parse_arguments(
     (mut at, count): (usize, i64),
     limits: &Limits,
     state: &mut ParseState,
-    arguments: &mut Arguments,
+    mut arguments: Option<&mut Arguments>,
 ) -> Result<Parsed, ProtocolError> {
     let unauthenticated = limits.authentication == Authentication::Required;
     for done in 0..count {
@@ -309,8 +319,10 @@ fn parse_arguments(
         if !state.long.is_empty()
             && let Some((_, argument)) = state.long.iter().find(|(place, _)| *place == start)
         {
-            arguments.long.push((arguments.ranges.len(), Arc::clone(&argument.buffer)));
-            arguments.push(start..start);
+            if let Some(arguments) = &mut arguments {
+                arguments.long.push((arguments.ranges.len(), Arc::clone(&argument.buffer)));
+                arguments.push(start..start);
+            }
             at = start;
             continue;
         }
@@ -321,7 +333,9 @@ fn parse_arguments(
             state.rest = (at, count - done);
             return Ok(parsed);
         }
-        arguments.push(start..end);
+        if let Some(arguments) = &mut arguments {
+            arguments.push(start..end);
+        }
         // Like Redis, skip the CRLF after an argument without checking it.
         at = end + 2;
     }

@@ -190,3 +190,20 @@ fn a_large_argument_can_use_a_separate_buffer() {
         assert_eq!(arguments.slices(&input)[2].as_ptr(), argument.buffer.as_ptr());
     }
 }
+
+#[test]
+fn a_scan_finds_the_end_of_a_request_however_it_is_cut() {
+    let request = b"*3\r\n$3\r\nDEL\r\n$0\r\n\r\n$12\r\n$1\r\nk\r\n*1\r\n-\r\n";
+    let input = [&request[..], b"*1\r\n"].concat();
+    for step in 1..input.len() {
+        let mut state = ParseState::default();
+        for end in (step..request.len()).step_by(step) {
+            assert_eq!(scan(&input[..end], &limits(), &mut state), Ok(Parsed::Incomplete));
+        }
+        let whole = Ok(Parsed::Request { consumed: request.len() });
+        assert_eq!(scan(&input, &limits(), &mut state), whole);
+        let mut found = Arguments::default();
+        assert_eq!(parse(&input, &limits(), &mut state, &mut found), whole);
+        assert_eq!(found.slices(&input).len(), 3);
+    }
+}

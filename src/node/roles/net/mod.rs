@@ -50,8 +50,8 @@ use crate::numbers::{MemberId, Millis, Stream};
 use crate::raft::Now;
 use crate::shard::Shard;
 
+use self::client::Clients;
 use self::client::waits::{Cause, Recheck, Waits};
-use self::client::{Client, Clients};
 use self::env::Env;
 use self::features::access::HttpGuard;
 use self::features::blocked::BlockedClients;
@@ -73,7 +73,7 @@ use self::memory::attachments::Attachments;
 use self::memory::buffers::BufferLimits;
 use self::memory::fan_out::{self, FanOut};
 use self::memory::grants::Grants;
-use self::memory::pool::{ADMITTED_BYTES_MIN, ClientMemory, ClientsPool, Scratch};
+use self::memory::pool::{ClientMemory, ClientsPool, Scratch};
 use self::memory::read_ahead::ReadAhead;
 use self::memory::sealing::Sealing;
 use self::pass::{Pass, proposals};
@@ -529,12 +529,6 @@ impl NetRole {
         if self.pool.has_grown(ring, &self.clients) {
             self.memory().check_growth(ring);
         }
-    }
-
-    /// [Admits](ClientMemory::admit) an allocation, unless it is small.
-    #[inline]
-    fn admit_bytes(&mut self, ring: &mut Ring, client: &mut Client, bytes: usize) -> bool {
-        bytes < ADMITTED_BYTES_MIN || self.memory().admit(ring, client, bytes)
     }
 
     fn refresh_settings(&mut self) {

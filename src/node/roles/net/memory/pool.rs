@@ -13,6 +13,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::base::limits::BATCH_BYTES_MAX;
+use crate::engine::base::error::CommandError;
 use crate::engine::base::pools::Pool;
 use crate::engine::base::reply::Reply;
 use crate::net::resp::Arguments;
@@ -162,7 +163,7 @@ impl ClientMemory<'_> {
     #[inline]
     pub(crate) fn check_growth(&mut self, ring: &mut Ring) {
         if self.pool.has_grown(ring, self.clients) {
-            self.apply_remedies(ring, None, 0);
+            self.apply_remedies(ring, None);
         }
     }
 
@@ -170,7 +171,7 @@ impl ClientMemory<'_> {
     pub(crate) fn check_growth_of(&mut self, ring: &mut Ring, client: &mut Client) {
         client.recount();
         if self.pool.has_grown(ring, self.clients) {
-            self.apply_remedies(ring, Some(client), 0);
+            self.apply_remedies(ring, Some(Asker { client, bytes: 0, is_refusable: false }));
         }
     }
 
@@ -185,7 +186,7 @@ impl ClientMemory<'_> {
             };
         self.trim_reused(ring, REUSED_BYTES_MAX);
         ring.charge_orphans();
-        self.apply_remedies(ring, None, 0);
+        self.apply_remedies(ring, None);
     }
 
     /// Makes room for `bytes` that are about to be allocated for a client that is out of the table.
@@ -193,12 +194,29 @@ impl ClientMemory<'_> {
     #[cold]
     pub(crate) fn admit(&mut self, ring: &mut Ring, client: &mut Client, bytes: usize) -> bool {
         client.recount();
-        self.apply_remedies(ring, Some(client), bytes);
+        self.apply_remedies(ring, Some(Asker { client, bytes, is_refusable: false }));
         ring.is_live(client.connection)
     }
 
+    /// Like [`Self::admit`] for a complete request, which is refused instead of its client being
+    /// disconnected. Only `maxmemory-clients` can still do that.
     #[cold]
-    fn apply_remedies(&mut self, ring: &mut Ring, mut asking: Option<&mut Client>, added: usize) {
+    pub(crate) fn admit_request(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        bytes: usize,
+    ) -> Result<(), CommandError> {
+        client.recount();
+        let fits = self.apply_remedies(ring, Some(Asker { client, bytes, is_refusable: true }));
+        let is_admitted = fits && ring.is_live(client.connection);
+        is_admitted.then_some(()).ok_or(CommandError::RequestTooLarge)
+    }
+
+    /// Returns false if the asker's request must be refused.
+    #[cold]
+    fn apply_remedies(&mut self, ring: &mut Ring, mut asking: Option<Asker<'_>>) -> bool {
+        let added = asking.as_ref().map_or(0, |it| it.bytes);
         self.update_charge(ring);
         if asking.is_none() {
             self.pool.window.adjust(ring, self.clients, self.env);
@@ -212,7 +230,7 @@ impl ClientMemory<'_> {
             publish_largest(self.pool.client_bytes, self.env);
         }
         if !is_pressing && !self.pool.is_survey_due(worst.is_some(), self.env) {
-            return;
+            return true;
         }
         if worst.is_some() {
             ring.drop_spares();
@@ -225,10 +243,8 @@ impl ClientMemory<'_> {
             let bound = Bound::Process(usage.threshold as u64);
             self.env.shared.ledger.make_room(added + 2 * usage.claimed, bound);
         }
-        let holders = self.survey(ring, asking.as_deref_mut().zip(Some(added)), worst.is_some());
-        if worst.is_some() || is_pressing {
-            self.disconnect_largest(ring, holders, asking, added);
-        }
+        let holders = self.survey(ring, asking.as_mut(), worst.is_some());
+        worst.is_none() && !is_pressing || self.disconnect_largest(ring, holders, asking)
     }
 
     /// What the rule calls for if a client is about to allocate `added` bytes, and this is the
@@ -286,11 +302,11 @@ impl ClientMemory<'_> {
     }
 
     /// Returns the clients that hold any memory, publishes their totals, and takes back the receive
-    /// buffers that they do not use. `asking` comes with the bytes that it is about to add.
+    /// buffers that they do not use.
     fn survey(
         &mut self,
         ring: &Ring,
-        asking: Option<(&mut Client, usize)>,
+        asking: Option<&mut Asker<'_>>,
         is_pressed: bool,
     ) -> Vec<Holder> {
         let Self { pool, clients, pass, env, .. } = self;
@@ -300,6 +316,7 @@ impl ClientMemory<'_> {
         let usual_max = (usage.pools.client_input() as usize).max(3 * env.cache_request_bytes());
         let request_max = usage.ceiling().saturating_sub(others).max(usual_max);
         let (mut holders, mut draining, mut slow) = (Vec::new(), pass.in_flight_bytes(), 0);
+        let asking = asking.map(|it| (&mut *it.client, it.bytes));
         for (client, added) in clients.iter_mut().map(|it| (it, 0)).chain(asking) {
             let (connection, size) = (client.connection, client.size(ring) + added);
             if sockets::is_scarce(&pressure.socket_bytes, usage.pools)
@@ -349,19 +366,19 @@ impl ClientMemory<'_> {
     }
 
     /// Disconnects clients until `maxmemory-clients` holds, and the rule is satisfied even after
-    /// `asking` has allocated `added` bytes.
+    /// the asker's allocation. Returns false if that must be refused.
     fn disconnect_largest(
         &mut self,
         ring: &mut Ring,
         mut holders: Vec<Holder>,
-        mut asking: Option<&mut Client>,
-        mut added: usize,
-    ) {
+        mut asking: Option<Asker<'_>>,
+    ) -> bool {
         let (env, nets) = (self.env, self.env.mailboxes.nets.len());
         let limit = env.settings.maxmemory_clients.unwrap_or(u64::MAX) as usize;
         let small_sum = (limit / 2).min(env.shared.memory_usage(0).backlog_min() / 2) / nets;
         let mut is_purged = false;
         loop {
+            let added = asking.as_ref().map_or(0, |it| it.bytes);
             let usage = env.shared.ledger.usage(added, 0);
             let is_dire = usage.used as u64 > usage.pools.disconnect_above();
             let [any, slow, stalled] = [Conduct::Fast, Conduct::Slow, Conduct::Stalled]
@@ -386,9 +403,13 @@ impl ClientMemory<'_> {
                 && env.shared.net.pressure.output_bytes() <= STEP_BYTES
                 && env.shared.ledger.excess(Pool::Clients) > 0;
             let can_wait = matches!(remedy, None | Some(Remedy::Slow));
-            let Some(at) = victim.filter(|_| !(has_larger && can_wait)) else { return };
+            let Some(at) = victim.filter(|_| !(has_larger && can_wait)) else { return true };
             let Holder { connection, size, .. } = holders.swap_remove(at);
-            let asker = asking.take_if(|it| it.connection == connection).inspect(|_| added = 0);
+            let asker = asking.take_if(|it| it.client.connection == connection);
+            if remedy.is_some() && asker.as_ref().is_some_and(|it| it.is_refusable) {
+                return false;
+            }
+            let asker = asker.map(|it| it.client);
             let Some(client) = asker.or(self.clients.get_mut(connection)) else { continue };
             let cause = match remedy {
                 Some(Remedy::Stalled) => format!("{POOL_IS_FULL}, and it makes no progress"),
@@ -409,6 +430,13 @@ impl ClientMemory<'_> {
             env.shared.net.pressure.eviction().release = Some(release);
         }
     }
+}
+
+/// A client that is out of the table, and about to allocate `bytes`.
+struct Asker<'a> {
+    client: &'a mut Client,
+    bytes: usize,
+    is_refusable: bool,
 }
 
 struct Holder {

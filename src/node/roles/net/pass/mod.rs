@@ -220,7 +220,10 @@ impl Pass {
                 (false, true) => &mut self.independent.reads,
             };
             let called = Called::by(argv[0], id);
-            batch.push_of(client.session.sender(spec), called, database, &argv[1..]);
+            match !is_write && client.parse.has_long() {
+                true => push_read_with_attachments(batch, client, request),
+                false => batch.push_of(client.session.sender(spec), called, database, &argv[1..]),
+            }
             if spec.gives_data() {
                 if pipeline::is_limited(env) {
                     client.window.add(is_write, self.ticket);
@@ -568,4 +571,13 @@ impl Pass {
     fn bytes(&self) -> usize {
         self.writes.bytes() + self.pending.own_bytes() + self.independent.own_bytes()
     }
+}
+
+/// The offer must end at once, because a batch of reads leaves with its pass.
+#[cold]
+fn push_read_with_attachments(batch: &mut Batch, client: &Client, request: Request<'_>) {
+    let (Request { id, spec, argv, .. }, session) = (request, &client.session);
+    batch.offer(client.parse.long());
+    batch.push_of(session.sender(spec), Called::by(argv[0], id), session.database, &argv[1..]);
+    batch.offer(Vec::new());
 }

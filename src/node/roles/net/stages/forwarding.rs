@@ -12,7 +12,7 @@ use crate::net::ring::{Connection, Ring};
 use crate::net::socket::UNIX_ADDRESS;
 use crate::node::roles::net::NetRole;
 use crate::node::roles::net::client::plain::{PlainClient, RemoteSession};
-use crate::node::roles::net::client::verdict::Request;
+use crate::node::roles::net::client::verdict::{Refusal, Request};
 use crate::node::roles::net::client::waits::{Cause, Hold, Reason, Recheck, Waiter};
 use crate::node::roles::net::client::{Client, Closing};
 use crate::node::roles::net::features::tracking;
@@ -51,9 +51,11 @@ impl NetRole {
         plan: Plan,
         added_bytes: usize,
     ) {
+        if let Err(error) = self.admit_request(ring, client, added_bytes) {
+            return self.refuse(ring, client, request, Refusal::Inadmissible(error));
+        }
         match plan {
             Plan::Queue => self.queue(ring, client, request),
-            _ if !self.admit_bytes(ring, client, added_bytes) => {}
             Plan::Multi | Plan::Exec(_) if let Handler::Session(command) = request.spec.handler => {
                 self.run_session_command(ring, client, request, command);
                 // An EXEC can fail before it has sent anything.

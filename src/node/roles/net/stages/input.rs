@@ -11,19 +11,14 @@ use std::mem::MaybeUninit;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::base::limits::CLIENT_INPUT_KEPT_BYTES;
-use crate::engine::command::{Handler, NodeCommand, lookup, spec};
-use crate::net::resp::arguments_max;
 use crate::net::ring::{AHEAD_BYTES_MAX, Connection, Ring};
-use crate::node::commands;
 use crate::node::roles::net::NetRole;
 use crate::node::roles::net::client::Client;
 use crate::node::roles::net::client::partial_argument::CRLF_BYTES;
 use crate::node::roles::net::client::waits::{Cause, Hold, Reason, Recheck, Waiter};
 use crate::node::roles::net::gate::wake::Wake;
 use crate::node::roles::net::memory::grants::Need;
-use crate::node::roles::net::memory::pool::ADMITTED_BYTES_MIN;
 use crate::node::roles::net::memory::{attachments, read_ahead};
-use crate::node::shared::session::Subscriptions;
 use crate::numbers::Millis;
 
 /// The rest of an argument of at least this length is received directly.
@@ -32,9 +27,6 @@ const DIRECT_ARGUMENT_BYTES_MIN: usize = 4 << 10;
 /// A client must send this much of a request before memory is reserved for the rest, unless
 /// memory is tight and it has a grant for that.
 const RESERVE_AFTER_BYTES: usize = 8 << 10;
-
-/// Parsing takes two references to each argument, and running a request as many again.
-const REFERENCE_BYTES: usize = 2 * size_of::<&[u8]>();
 
 impl NetRole {
     pub(crate) fn receive(&mut self, ring: &mut Ring, client: &mut Client, bytes: &[u8]) {
@@ -174,11 +166,6 @@ impl NetRole {
         if client.input.is_empty() || !client.may_parse() {
             return;
         }
-        if client.input.len() >= ADMITTED_BYTES_MIN
-            && !self.admit_bytes(ring, client, REFERENCE_BYTES * arguments_max(&client.input))
-        {
-            return;
-        }
         let mut input = std::mem::take(&mut client.input);
         let consumed = self.parse(ring, client, &input);
         input.drain(..consumed);
@@ -192,34 +179,6 @@ impl NetRole {
         {
             self.scratch.input = input;
         }
-    }
-
-    /// Makes room for the copies of a large request: in the batch, and in its archive. Only the
-    /// batch of a read copies the attachments, and it grows by doubling for all but the first.
-    #[cold]
-    pub(super) fn admit_request(
-        &mut self,
-        ring: &mut Ring,
-        client: &mut Client,
-        (argv, bytes): (&[&[u8]], usize),
-        is_read: bool,
-    ) -> bool {
-        // Each argument may become a subscription or a tracked prefix.
-        let is_indexed = lookup(argv[0]).is_some_and(|id| match spec(id).handler {
-            Handler::Node(it) => it == NodeCommand::Client || commands::is_subscription(it),
-            _ => false,
-        });
-        let indexed = argv.iter().filter(|_| is_indexed).map(|name| Subscriptions::bytes_of(name));
-        let first = client.parse.long().first().map_or(0, |it| it.buffer.len());
-        let copies = match is_read {
-            true => 2 * bytes - first,
-            false => 2 * (bytes - client.parse.long_bytes()),
-        };
-        self.admit_bytes(
-            ring,
-            client,
-            copies + REFERENCE_BYTES * argv.len() + indexed.sum::<usize>(),
-        )
     }
 
     /// Dispatches a command with large arguments, which `bytes` does not include.

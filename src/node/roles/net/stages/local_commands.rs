@@ -303,7 +303,7 @@ impl NetRole {
             if lookup(argv[0]).is_none() {
                 return self.dispatch_unknown(ring, client, argv, bytes);
             }
-            self.reject_unknown(ring, client, &commands::unknown_command(argv));
+            self.reject(ring, client, &commands::unknown_command(argv));
             return Ok(());
         };
         let session = &mut client.session;
@@ -341,11 +341,12 @@ impl NetRole {
             [name] if is_raft(name) => CommandError::Arity("raft".into()).to_string(),
             _ => commands::unknown_command(argv),
         };
-        self.reject_unknown(ring, client, &text);
+        self.reject(ring, client, &text);
         Ok(())
     }
 
-    fn reject_unknown(&mut self, ring: &mut Ring, client: &mut Client, text: &str) {
+    /// Like [`Self::refuse`], for a request that is not known to be in the command table.
+    pub(super) fn reject(&mut self, ring: &mut Ring, client: &mut Client, text: &str) {
         self.stats.counts().error(text);
         client.abort_transaction();
         self.reply(ring, client, |reply| reply.error_text(text));

@@ -8,6 +8,7 @@
 //!
 //! `argv` is a whole command, starting with its name, and `bytes` is its size on the wire.
 
+use std::ops::ControlFlow;
 use std::sync::atomic::Ordering::Relaxed;
 
 use smallvec::SmallVec;
@@ -15,7 +16,7 @@ use smallvec::SmallVec;
 use crate::base::shared_bytes::STORED_IN_PLACE_LEN_MIN;
 use crate::engine::command::{lookup, spec};
 use crate::level::Feature;
-use crate::net::resp::{Arguments, Limits, ParseState, Parsed, parse};
+use crate::net::resp::{Arguments, Limits, ParseState, Parsed, ProtocolError, parse};
 use crate::net::ring::{Connection, Ring};
 use crate::node::roles::net::NetRole;
 use crate::node::roles::net::client::verdict::{Halt, Request};
@@ -85,6 +86,12 @@ impl NetRole {
     ) -> Result<Option<usize>, Reason> {
         gate::check_client(client, &self.pass, &self.waits, &self.env)?;
         let limits = Limits::new(self.env.settings.proto_max_bulk_len, client.authentication());
+        if input.len() >= ADMITTED_BYTES_MIN
+            && let ControlFlow::Break(consumed) =
+                self.admit_references(ring, client, input, &limits)?
+        {
+            return Ok(consumed);
+        }
         let bytes = match parse(input, &limits, &mut client.parse, found) {
             Ok(Parsed::Request { consumed }) => consumed,
             Ok(Parsed::Empty { consumed }) => {
@@ -93,8 +100,7 @@ impl NetRole {
             }
             Ok(Parsed::Incomplete) => return Ok(None),
             Err(error) => {
-                self.reply(ring, client, |reply| reply.error_text(&format!("ERR {error}")));
-                client.close_after_replies(ring);
+                self.reject_malformed(ring, client, error);
                 return Ok(Some(input.len()));
             }
         };
@@ -124,6 +130,17 @@ impl NetRole {
         }
         client.requests += 1;
         Ok(Some(bytes))
+    }
+
+    #[cold]
+    pub(super) fn reject_malformed(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        error: ProtocolError,
+    ) {
+        self.reply(ring, client, |reply| reply.error_text(&format!("ERR {error}")));
+        client.close_after_replies(ring);
     }
 
     /// Adds the writes behind the blocking command that the client has just added to its pass, as
@@ -182,8 +199,9 @@ impl NetRole {
         bytes: usize,
     ) -> Result<(), Reason> {
         if client.session.face == ListenerKind::Discovery {
-            if self.admit_request(ring, client, (argv, bytes), false) {
-                self.run_discovery(ring, client, argv);
+            match self.admit_copies(ring, client, argv, bytes) {
+                Ok(()) => self.run_discovery(ring, client, argv),
+                Err(error) => self.reject(ring, client, &error.to_string()),
             }
             return Ok(());
         }
@@ -230,18 +248,15 @@ impl NetRole {
     ) -> Result<(), Reason> {
         let Self { gate, pass, forwarding, waits, users, pool, drain, env, .. } = self;
         let context = gate::Context { ring, pass, forwarding, waits, users, pool, drain, env };
-        let Request { spec, argv, bytes, .. } = request;
-        let is_read = |action| match action {
-            Action::Submit => !spec.changes(argv),
-            _ => matches!(action, Action::SubmitAsRead),
-        };
-        match gate.decide_large(client, request, context) {
-            Ok(action) if self.admit_request(ring, client, (argv, bytes), is_read(action)) => {
+        let verdict = gate.decide_large(client, request, context).and_then(|action| {
+            self.admit_copies(ring, client, request.argv, request.bytes)?;
+            Ok(action)
+        });
+        match verdict {
+            Ok(action) => {
                 self.gate.room.redeem(client, &mut self.pass, &self.env);
                 self.run(ring, client, request, action);
             }
-            // The client has been disconnected.
-            Ok(_) => {}
             Err(Halt::Wait(reason)) => return Err(reason),
             Err(Halt::Refuse(refusal)) => self.refuse(ring, client, request, refusal),
         }

@@ -77,9 +77,10 @@ impl NetRole {
         &mut self,
         ring: &mut Ring,
         client: &mut Client,
-        Request { id, argv, .. }: Request<'_>,
+        request: Request<'_>,
         command: SessionCommand,
     ) {
+        let Request { id, argv, .. } = request;
         let is_in_multi = client.session.transaction.is_some();
         if matches!(command, SessionCommand::Multi | SessionCommand::Discard) {
             // The engine counts all other commands.
@@ -104,7 +105,7 @@ impl NetRole {
                 self.stats.count_call(id);
                 self.fail(ring, client, id, "ERR EXEC without MULTI");
             }
-            (SessionCommand::Exec, true) => self.exec(ring, client, id),
+            (SessionCommand::Exec, true) => self.exec(ring, client, request),
             (SessionCommand::Discard, false) => {
                 self.fail(ring, client, id, "ERR DISCARD without MULTI");
             }
@@ -156,15 +157,15 @@ impl NetRole {
         self.reply(ring, client, |reply| reply.error(&CommandError::text(text)));
     }
 
-    fn exec(&mut self, ring: &mut Ring, client: &mut Client, exec: CommandId) {
-        let queued = client.session.transaction.as_deref();
+    fn exec(&mut self, ring: &mut Ring, client: &mut Client, request: Request<'_>) {
+        let (exec, queued) = (request.id, client.session.transaction.as_deref());
         // The commands are copied twice. Unless they are forwarded, the queue is freed in between.
         let copied = queued
             .filter(|it| !it.aborted)
             .map_or(0, |it| it.bytes() - it.commands.attached_bytes());
         let copies = if client.is_plain() { 2 } else { 1 };
-        if !self.admit_bytes(ring, client, copies * copied) {
-            return;
+        if let Err(error) = self.admit_request(ring, client, copies * copied) {
+            return self.refuse(ring, client, request, Refusal::Inadmissible(error));
         }
         let queued = client.session.transaction.take();
         let queued = *queued.expect("invariant: the caller found an open transaction");
