@@ -42,6 +42,17 @@ fn check_whole(client: &mut Client) {
     }
 }
 
+/// 0.8 starts a sweep only above three quarters of `maxmemory`. At 8 MiB that can leave a seventh
+/// of the values plain, depending on when the last sweep began, and at 7 MiB less than a tenth.
+fn finish_compression(client: &mut Client) {
+    wait::until_true("room to shrink", LONG, || client.number::<u64>("used_memory") < 13 << 19);
+    assert_eq!(client.call("CONFIG SET maxmemory 7mb"), Value::ok());
+    wait::until_true("the sweep", LONG, || {
+        client.number::<u64>("compressed_values") > KEYS / 10 * 9
+    });
+    assert_eq!(client.call("CONFIG SET maxmemory 8mb"), Value::ok());
+}
+
 #[track_caller]
 fn tool(program: &str, line: &str, node: &Node) {
     let (succeeded, output) = run_tool(program, &format!("{line} -t 30 -p {}", node.port));
@@ -58,9 +69,7 @@ fn a_full_compressed_cache_comes_over_whole_and_goes_back() {
         client.pipeline(&sets).unwrap();
         client.wait_for("compression_is_behind", "0");
     }
-    wait::until_true("the sweep", LONG, || {
-        client.number::<u64>("compressed_values") > KEYS / 10 * 9
-    });
+    finish_compression(&mut client);
     check_whole(&mut client);
     tool(&released, &format!("backup {folder}"), &old);
 
