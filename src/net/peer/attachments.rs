@@ -216,13 +216,18 @@ impl AttachmentStore {
         kept.map(|buffer| buffer.len()).chain(self.arriving.iter().map(|it| it.len)).sum()
     }
 
-    /// Makes room for `len` more bytes by releasing referenced attachments first, then the oldest.
-    fn make_room(&mut self, len: usize) {
+    /// Leaves the referenced attachments to the log, which accounts for them and can free them.
+    fn release_referenced(&mut self) {
         self.newest.retain(|id| {
             let Some(known) = self.known.get_mut(id) else { return false };
             known.kept.take_if(|_| known.is_named.get());
             known.kept.is_some()
         });
+    }
+
+    /// Makes room for `len` more bytes by releasing referenced attachments first, then the oldest.
+    fn make_room(&mut self, len: usize) {
+        self.release_referenced();
         loop {
             if self.unreferenced_bytes() + len <= self.bytes_max() {
                 return;
@@ -557,6 +562,7 @@ impl Links {
             self.complete_pre_replications(ring);
         }
         let Self { store, peers, now_ms, .. } = self;
+        store.release_referenced();
         if *now_ms < store.next_scan_ms {
             return;
         }

@@ -5,7 +5,7 @@ use rkyv::util::AlignedVec;
 use super::super::attachments::PRE_REPLICATION_TIMEOUT_MS;
 use super::*;
 use crate::base::attachment::{Attachment, AttachmentId};
-use crate::base::limits::ATTACHMENT_KEPT_MS;
+use crate::base::limits::{ATTACHMENT_KEPT_MS, TICK_MS};
 use crate::engine::command::batch::Batch;
 use crate::engine::command::lookup;
 use crate::net::frame::{AttachmentMessage, PieceHead, encode_attachment};
@@ -149,9 +149,24 @@ fn unreferenced_attachments_are_dropped() {
     let mut pair = Pair::up();
     pair.hand_out(&attachment(5, 1 << 20));
     pair.run(Pair::is_pre_replicated);
-    assert!(pair.acceptor.store.find(AttachmentId(5)).is_some());
+    pair.skip(TICK_MS);
+    pair.step();
+    assert!(pair.acceptor.store.keeps(AttachmentId(5)));
     pair.skip(ATTACHMENT_KEPT_MS);
     pair.run(|pair| pair.acceptor.store.is_empty() && pair.dialler.store.is_empty());
+}
+
+#[test]
+fn a_referenced_attachment_is_freed_with_its_message() {
+    let mut pair = Pair::up();
+    let long = attachment(5, 1 << 20);
+    pair.dialler.send(&mut pair.ring, naming(&long));
+    pair.run(|pair| pair.attached().len() == 1);
+    pair.skip(TICK_MS);
+    pair.step();
+    assert!(pair.acceptor.store.find(long.id).is_some());
+    pair.events.clear();
+    assert!(pair.acceptor.store.find(long.id).is_none());
 }
 
 #[test]
