@@ -20,7 +20,7 @@ impl Shards {
             ("Import", self.of_each(Overview::import)),
             ("Spread databases", spread.map(str::to_owned)),
             ("Whole databases", self.of_each(whole)),
-            ("May restart a node", Some(self.may_restart())),
+            ("May restart a node", Some(self.may_restart() + self.restart_caveat())),
             ("Voters gone", self.of_each(voters_gone)),
             ("Zones", self.of_each(zones)),
             ("Memory needed", self.of_each(memory_needed)),

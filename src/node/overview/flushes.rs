@@ -43,6 +43,19 @@ impl Shards {
         let flushes = self.overviews().flat_map(Overview::flushes).filter(|it| it.is_alarming);
         Some(format!("data was flushed {} ago", age(flushes.map(|it| it.age_seconds).min()?)))
     }
+
+    /// A further line for the answer to whether a node may restart, or nothing.
+    pub(super) fn restart_caveat(&self) -> &'static str {
+        let can_undo = |it: &Overview| {
+            let mut infos = it.members.iter().filter_map(|member| member.info());
+            infos.any(|info| info.numbered("flushed_data").next().is_some())
+                && it.flushes().iter().any(|flush| flush.is_alarming)
+        };
+        match self.overviews().any(can_undo) {
+            true => "\nundo the flush first: a restarted node has no copy of the flushed data",
+            false => "",
+        }
+    }
 }
 
 impl Overview {

@@ -94,10 +94,14 @@ fn the_advice_for_another_shard_acts_on_that_shard() {
     assert_eq!(shards.shards[1].client(0).call("FLUSHALL").text(), "OK");
     let text = await_status(&first, 0, &["; data was flushed", "shard 2: ", "to undo it"]);
     assert!(!text.contains("rebalance"), "{text}");
+    await_status(&first, 0, &["undo the flush first"]);
     await_text(browser, "#flushes", "Shard 2: Flushed database 0");
     let undo = browser.evaluate("document.querySelector('#flushes .command').innerText");
     paste(&format!("{} --yes", undo.as_str().unwrap()));
     await_status(&first, 0, &["keys 2\n"]);
+    poll_until("the end of the caveat", || {
+        (!await_status(&first, 0, &[]).contains("undo the flush first")).then_some(())
+    });
 
     let victim = shards.shards[1].iter().position(|it| it.id() == 1).unwrap();
     shards.shards[1].nodes[victim].kill();
