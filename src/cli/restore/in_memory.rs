@@ -62,11 +62,11 @@ pub(crate) fn download(target: &mut Cluster<'_>, task: &mut RestoreTask) -> Resu
         } else if !has_flush || nodes.iter().any(|(_, info)| !info.text(FLUSHED).is_empty()) {
             snapshots.extend(download_snapshot(target, nodes, task)?);
         } else {
-            target.console.say(format!(
-                "Warning: {} keeps nothing of this flush. Either it had none of those keys, or it \
-                 has freed them.",
-                target.label(shard)
-            ));
+            let place = target.label(shard);
+            target.console.say(match wanted[shard] {
+                Some(_) => format!("Warning: {place} has freed its part of the flushed data."),
+                None => format!("Nothing is restored to {place}: it has no record of this flush."),
+            });
         }
     }
     list_others(target, &kept, &chosen);

@@ -71,7 +71,10 @@ fn restore(target: &mut Cluster<'_>, files: &[RdbFile], task: &RestoreTask) -> R
     let is_in_memory = matches!(task.action, RestoreAction::Snapshot);
     let (plan, flushes) =
         (Plan::make(target, &keys, task.existing)?, task.existing == Existing::Flush);
-    plan.check_complete(target, task.is_partial)?;
+    // The download of a flush has already named the shards that it lacks.
+    if !(task.is_partial && task.undone.is_some()) {
+        plan.check_complete(target, task.is_partial)?;
+    }
     if plan.inventory.keys.is_empty() && plan.existing == 0 && plan.libraries.is_empty() {
         let why = match selection.from_database {
             _ if !selection.patterns.is_empty() => "no key matches".to_owned(),

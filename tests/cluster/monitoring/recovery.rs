@@ -19,10 +19,11 @@ pub fn shell(folder: &Scratch, password: Option<&str>, line: &str) -> String {
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
 
-/// Runs a suggested command, which must succeed.
-pub fn paste(line: &str) {
+/// Runs a suggested command, which must succeed, and returns its output.
+pub fn paste(line: &str) -> String {
     let output = shell(&Scratch::folder("paste"), None, &format!("{line} && echo succeeded"));
     assert!(output.contains("succeeded"), "{line}: {output}");
+    output
 }
 
 /// Runs the first command after `phrase` in the output of the status command.

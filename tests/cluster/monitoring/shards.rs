@@ -97,7 +97,9 @@ fn the_advice_for_another_shard_acts_on_that_shard() {
     await_status(&first, 0, &["undo the flush first"]);
     await_text(browser, "#flushes", "Shard 2: Flushed database 0");
     let undo = browser.evaluate("document.querySelector('#flushes .command').innerText");
-    paste(&format!("{} --yes", undo.as_str().unwrap()));
+    let output = paste(&format!("{} --yes", undo.as_str().unwrap()));
+    assert!(output.contains("to shard '1': it has no record"), "{output}");
+    assert!(!output.contains("has freed") && !output.contains("no file"), "{output}");
     await_status(&first, 0, &["keys 2\n"]);
     poll_until("the end of the caveat", || {
         (!await_status(&first, 0, &[]).contains("undo the flush first")).then_some(())
