@@ -10,7 +10,7 @@ use crate::cli::target::url::{Url, UrlOptions, is_url, split_scheme};
 use crate::config::{ConfigError, HostPort};
 use crate::tls::{ClientOptions, Dialler};
 
-const PASSWORD_VARIABLE: &str = "MAYFLY_SOURCE_AUTH";
+pub(super) const PASSWORD_VARIABLE: &str = "MAYFLY_SOURCE_AUTH";
 
 #[derive(Clone, Debug)]
 pub(crate) struct ImportTask {

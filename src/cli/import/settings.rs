@@ -13,6 +13,7 @@ use crate::engine::state::acl::{Acl, parse_line};
 
 const POLICY: &str = "maxmemory-policy";
 const EVENTS: &str = "notify-keyspace-events";
+const MODE: &str = "mode";
 
 /// Further users are only counted.
 const NAMES_MAX: usize = 10;
@@ -60,10 +61,13 @@ pub(crate) fn show(target: &mut Cluster<'_>, source: &mut Source, primary: &Prim
         let headings = ["SETTING", "SOURCE", "CLUSTER", "MATCHING OPTION"].map(str::to_owned);
         console.table(&[&[headings], &rows[..]].concat(), 3);
         let tool = if target.is_sharded() { "mayfly shard apply" } else { "mayfly call" };
-        console.say(format!(
-            "To match the source in one of them, add its option to every node. The mode needs a \
-             rolling restart; for the others, also send CONFIG SET or ACL SETUSER with '{tool}'."
-        ));
+        console.say("To match the source in one of them, add its option to every node.");
+        if rows.iter().any(|row| row[0] == MODE) {
+            console.say("The mode then needs a rolling restart.");
+        }
+        if rows.iter().any(|row| row[0] != MODE) {
+            console.say(format!("Also send CONFIG SET or ACL SETUSER with '{tool}'."));
+        }
     }
     let unknown = [
         (POLICY, there.policy.is_none() || here.policy.is_none()),
@@ -118,13 +122,13 @@ fn differences(there: &Settings, here: &Settings, needs_forwarding: bool) -> Vec
     rows.extend(
         match (there.is_cluster, here.is_cluster) {
             (Some(false), Some(true)) if needs_forwarding => {
-                Some(["mode", "standalone", "cluster", "--plain-clients yes"])
+                Some([MODE, "standalone", "cluster", "--plain-clients yes"])
             }
             (Some(false), Some(true)) => {
-                Some(["mode", "standalone", "answers CLUSTER", "--cluster-enabled no"])
+                Some([MODE, "standalone", "answers CLUSTER", "--cluster-enabled no"])
             }
             (Some(true), Some(false)) => {
-                Some(["mode", "cluster", "standalone", "--cluster-enabled yes"])
+                Some([MODE, "cluster", "standalone", "--cluster-enabled yes"])
             }
             _ => None,
         }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::cluster::followed;
-use super::options::ImportTask;
+use super::options::{ImportTask, PASSWORD_VARIABLE};
 use super::store::{KeyCounts, Request, Store, key_counts, sum, total};
 use crate::base::error_code::ErrorCode;
 use crate::cli::job::console::Console;
@@ -135,7 +135,9 @@ fn classify(SourceError { message: why, code, is_tls }: SourceError) -> Error {
             let rule = missing_rule(&why).map(|it| format!(" {it}")).unwrap_or_default();
             format!("{why}; that user needs {READER_RULES}{rule}")
         }
-        Some(code) if code.is_denial() => format!("{why}; check --source-user and --source-pass"),
+        Some(code) if code.is_denial() => {
+            format!("{why}; check --source-user, and --source-pass or {PASSWORD_VARIABLE}")
+        }
         Some(ErrorCode::UnknownCommand) => why,
         _ => return Error::Pending(why),
     })
