@@ -153,6 +153,16 @@ impl AttachmentStore {
         known.buffer.upgrade()
     }
 
+    /// Keeps what a message with missing attachments has found, for its retransmission. Otherwise
+    /// each attempt would lack what the one before it had.
+    pub(super) fn keep_for_retransmission(&self) {
+        for known in self.newest.iter().filter_map(|id| self.known.get(id)) {
+            if known.buffer.strong_count() == 1 {
+                known.is_named.set(false);
+            }
+        }
+    }
+
     /// Whether the store itself is retaining this attachment.
     #[cfg(test)]
     pub(super) fn keeps(&self, id: AttachmentId) -> bool {

@@ -538,6 +538,7 @@ impl Links {
         self.peers[position].received_bytes += frame.len() as u64;
         let frame = match frame::decode_with(frame, &|id| self.store.find(id)) {
             Err(FrameError::Lacking(ids)) => {
+                self.store.keep_for_retransmission();
                 self.report_missing(ring, position, ids);
                 return Ok(());
             }

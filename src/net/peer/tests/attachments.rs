@@ -21,11 +21,17 @@ fn attachment(id: u128, len: usize) -> Attachment {
     Attachment { id: AttachmentId(id), buffer: buffer.into() }
 }
 
-/// A message from member 9 containing a command with this attachment as an argument.
 fn naming(attachment: &Attachment) -> Message {
+    naming_all(std::slice::from_ref(attachment))
+}
+
+/// A message from member 9 with one command for each attachment.
+fn naming_all(attachments: &[Attachment]) -> Message {
     let mut batch = Batch::default();
-    batch.offer(vec![attachment.clone()]);
-    batch.push(lookup(b"set").unwrap(), 0, &[b"key", &attachment.buffer]);
+    batch.offer(attachments.to_vec());
+    for attachment in attachments {
+        batch.push(lookup(b"set").unwrap(), 0, &[b"key", &attachment.buffer]);
+    }
     let payload = Payload::new(batch.to_archive()).with_attached(batch.take_attached());
     let body = Body::Forward { stream: 0, seq: Seq(1), payload };
     Message { body, ..message(9, 1) }
@@ -86,6 +92,20 @@ fn a_missing_attachment_is_sent_with_the_message() {
     pair.dialler.send(&mut pair.ring, naming(&long));
     pair.run(|pair| pair.attached().len() == 1);
     assert_eq!(pair.acceptor.counters.bad_frames, 0);
+}
+
+#[test]
+fn a_message_that_lacks_one_attachment_arrives_with_its_retransmission() {
+    let mut pair = Pair::up();
+    let both = [5, 6].map(|id| attachment(id, 1 << 20));
+    pair.dialler.send(&mut pair.ring, naming(&both[0]));
+    pair.run(|pair| pair.attached().len() == 1);
+    pair.events.clear();
+    pair.acceptor.store = AttachmentStore::default();
+    pair.dialler.send(&mut pair.ring, naming_all(&both));
+    pair.run(|pair| !pair.dialler.peers[0].attachments.has(both[0].id));
+    pair.dialler.send(&mut pair.ring, naming_all(&both));
+    pair.run(|pair| pair.attached() == both);
 }
 
 /// The frames of an attachment in two pieces, the second of which needs padding.
