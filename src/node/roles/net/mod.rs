@@ -35,6 +35,7 @@ mod upstream;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::engine::base::error::CommandError;
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands;
 use crate::node::shared::Shared;
@@ -50,8 +51,8 @@ use crate::numbers::{MemberId, Millis, Stream};
 use crate::raft::Now;
 use crate::shard::Shard;
 
-use self::client::Clients;
 use self::client::waits::{Cause, Recheck, Waits};
+use self::client::{Client, Clients};
 use self::env::Env;
 use self::features::access::HttpGuard;
 use self::features::blocked::BlockedClients;
@@ -73,7 +74,7 @@ use self::memory::attachments::Attachments;
 use self::memory::buffers::BufferLimits;
 use self::memory::fan_out::{self, FanOut};
 use self::memory::grants::Grants;
-use self::memory::pool::{ClientMemory, ClientsPool, Scratch};
+use self::memory::pool::{ADMITTED_BYTES_MIN, ClientMemory, ClientsPool, Scratch};
 use self::memory::read_ahead::ReadAhead;
 use self::memory::sealing::Sealing;
 use self::pass::{Pass, proposals};
@@ -529,6 +530,33 @@ impl NetRole {
         if self.pool.has_grown(ring, &self.clients) {
             self.memory().check_growth(ring);
         }
+    }
+
+    /// Makes room for an incomplete request. Returns false if its client was disconnected instead.
+    #[inline]
+    fn admit_bytes(&mut self, ring: &mut Ring, client: &mut Client, bytes: usize) -> bool {
+        bytes < ADMITTED_BYTES_MIN || self.memory().admit(ring, client, bytes)
+    }
+
+    /// Makes room for a complete request.
+    #[inline]
+    fn admit_request(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        bytes: usize,
+    ) -> Result<(), CommandError> {
+        if bytes < ADMITTED_BYTES_MIN {
+            return Ok(());
+        }
+        let admitted = self.memory().admit_request(ring, client, bytes);
+        if admitted.is_err()
+            && let Some(forwarding) = self.forwarding.as_mut().filter(|_| client.is_plain())
+        {
+            // The gate may have reserved memory for merging its replies.
+            forwarding.recount(ring, client, &self.env);
+        }
+        admitted
     }
 
     fn refresh_settings(&mut self) {

@@ -22,7 +22,6 @@ use super::client::waits::Hold;
 use super::client::write_replies::Expected;
 use super::upstream::protocol::Mode;
 
-use super::client::Client;
 use super::*;
 use crate::node::shared::identity::Identity;
 

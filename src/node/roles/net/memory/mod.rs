@@ -15,6 +15,7 @@ pub(super) mod fan_out;
 pub(super) mod grants;
 pub(super) mod pool;
 pub(super) mod read_ahead;
+pub(super) mod request_size;
 pub(super) mod room;
 pub(super) mod sealing;
 pub(super) mod window;

@@ -1,7 +1,6 @@
 //! The role's own methods, which move requests and replies between its components.
 
 mod aborted;
-mod allocation;
 mod connections;
 mod forwarding;
 mod input;

@@ -16,7 +16,7 @@ use smallvec::SmallVec;
 use crate::base::shared_bytes::STORED_IN_PLACE_LEN_MIN;
 use crate::engine::command::{lookup, spec};
 use crate::level::Feature;
-use crate::net::resp::{Arguments, Limits, ParseState, Parsed, ProtocolError, parse};
+use crate::net::resp::{Arguments, Limits, ParseState, Parsed, ProtocolError, parse, scan};
 use crate::net::ring::{Connection, Ring};
 use crate::node::roles::net::NetRole;
 use crate::node::roles::net::client::verdict::{Halt, Request};
@@ -24,7 +24,7 @@ use crate::node::roles::net::client::waits::{Hold, Reason};
 use crate::node::roles::net::client::{Client, Closing};
 use crate::node::roles::net::gate::{self, Action};
 use crate::node::roles::net::memory::pool::ADMITTED_BYTES_MIN;
-use crate::node::roles::net::memory::sealing;
+use crate::node::roles::net::memory::{request_size, sealing};
 use crate::node::shared::session::{ListenerKind, ReplyMode};
 
 impl NetRole {
@@ -132,13 +132,40 @@ impl NetRole {
         Ok(Some(bytes))
     }
 
+    /// Makes room for parsing the request at the start of `input`. If it must not be parsed, breaks
+    /// with the number of bytes consumed, or with `None` if it is incomplete.
     #[cold]
-    pub(super) fn reject_malformed(
+    fn admit_references(
         &mut self,
         ring: &mut Ring,
         client: &mut Client,
-        error: ProtocolError,
-    ) {
+        input: &[u8],
+        limits: &Limits,
+    ) -> Result<ControlFlow<Option<usize>>, Reason> {
+        let bytes = request_size::reference_bytes(input);
+        if bytes < ADMITTED_BYTES_MIN {
+            return Ok(ControlFlow::Continue(()));
+        }
+        let consumed = match scan(input, limits, &mut client.parse) {
+            Ok(Parsed::Request { consumed } | Parsed::Empty { consumed }) => consumed,
+            Ok(Parsed::Incomplete) => return Ok(ControlFlow::Break(None)),
+            Err(error) => {
+                self.reject_malformed(ring, client, error);
+                return Ok(ControlFlow::Break(Some(input.len())));
+            }
+        };
+        let Err(error) = self.admit_request(ring, client, bytes) else {
+            return Ok(ControlFlow::Continue(()));
+        };
+        gate::advance_reply_mode(client)?;
+        self.reject(ring, client, &error.to_string());
+        client.parse.drop_long();
+        client.requests += 1;
+        Ok(ControlFlow::Break(Some(consumed)))
+    }
+
+    #[cold]
+    fn reject_malformed(&mut self, ring: &mut Ring, client: &mut Client, error: ProtocolError) {
         self.reply(ring, client, |reply| reply.error_text(&format!("ERR {error}")));
         client.close_after_replies(ring);
     }
@@ -199,7 +226,8 @@ impl NetRole {
         bytes: usize,
     ) -> Result<(), Reason> {
         if client.session.face == ListenerKind::Discovery {
-            match self.admit_copies(ring, client, argv, bytes) {
+            let copies = request_size::copy_bytes(client, argv, bytes);
+            match self.admit_request(ring, client, copies) {
                 Ok(()) => self.run_discovery(ring, client, argv),
                 Err(error) => self.reject(ring, client, &error.to_string()),
             }
@@ -249,7 +277,8 @@ impl NetRole {
         let Self { gate, pass, forwarding, waits, users, pool, drain, env, .. } = self;
         let context = gate::Context { ring, pass, forwarding, waits, users, pool, drain, env };
         let verdict = gate.decide_large(client, request, context).and_then(|action| {
-            self.admit_copies(ring, client, request.argv, request.bytes)?;
+            let copies = request_size::copy_bytes(client, request.argv, request.bytes);
+            self.admit_request(ring, client, copies)?;
             Ok(action)
         });
         match verdict {
