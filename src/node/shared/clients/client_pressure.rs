@@ -34,6 +34,8 @@ pub(crate) struct ClientPressure {
     pub(crate) paused_bytes: Arc<AtomicUsize>,
     /// What clients hold and will free without a further grant, as of the last surveys.
     pub(crate) draining_bytes: Arc<AtomicUsize>,
+    /// The part of that which is plain clients' requests, and waits for remote sessions.
+    pub(crate) forwarded_bytes: Arc<AtomicUsize>,
     /// The buffers of slow clients for which a cache should shrink.
     pub(crate) displacing_bytes: Arc<AtomicUsize>,
     /// By how much the receive buffers of sockets have grown.

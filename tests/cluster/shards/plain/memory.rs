@@ -172,3 +172,23 @@ fn requests_for_a_slow_shard_do_not_take_the_turns_of_other_shards() {
     waiting.iter_mut().for_each(|(it, reply)| assert_eq!(next(it), *reply));
     check_peaks(&shards);
 }
+
+/// The node holds the request while its own remote session receives a second copy.
+#[test]
+fn a_large_request_for_the_own_shard_of_a_full_node_is_answered() {
+    let _permit = permit::heavy();
+    let shards = start_small(2, "folded");
+    let it = &mut client(&shards, 0);
+    for batch in 0..185 {
+        let fill = (0..52).map(|key| format!("SETRANGE {{b}}{batch}:{key} 20000 x"));
+        it.pipeline(&Vec::from_iter(fill)).unwrap();
+    }
+    for megabytes in [4, 12, 14, 16, 25] {
+        let key = [&b"{b}"[..], &vec![b'k'; megabytes * MB]].concat();
+        let reply = it.call_argv(&[b"EXISTS", &key]);
+        let is_refused = megabytes > 4 && reply.text().contains("OOM the request is too large");
+        assert!(reply == Value::Integer(0) || is_refused, "{megabytes} MB: {reply:?}");
+    }
+    check(it, "EXISTS {b}0:0", "1");
+    check_peaks(&shards);
+}

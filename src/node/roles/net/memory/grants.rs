@@ -236,7 +236,10 @@ impl Grants {
         let [draining, granted, shared] =
             [&pressure.draining_bytes, &pressure.granted_bytes, &pressure.share_bytes]
                 .map(|it| it.load(Relaxed));
-        let is_alone = draining + granted <= shared + backlog_min + client.size_without_output();
+        // A remote session that waited for forwarded requests could be waiting for its own.
+        let forwarded = client.remote.map_or(0, |_| pressure.forwarded_bytes.load(Relaxed));
+        let is_alone =
+            draining + granted <= shared + forwarded + backlog_min + client.size_without_output();
         match (is_urgent || is_offered, is_urgent || is_alone) {
             (false, _) => Turn::None,
             (true, false) => Turn::Offered,

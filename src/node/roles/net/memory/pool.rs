@@ -68,6 +68,7 @@ pub(crate) struct ClientsPool {
     paused_ms: Millis,
     /// Its parts of the node's totals of these names.
     draining: Option<Queued<()>>,
+    forwarded: Option<Queued<()>>,
     displacing: Option<Queued<()>>,
     popped: Option<Queued<()>>,
     stuck: Option<Queued<()>>,
@@ -90,6 +91,7 @@ impl ClientsPool {
             surveyed_bytes: 0,
             paused_ms: 0,
             draining: None,
+            forwarded: None,
             displacing: None,
             popped: None,
             stuck: None,
@@ -315,7 +317,8 @@ impl ClientMemory<'_> {
         // A cache makes room for a request and its two copies.
         let usual_max = (usage.pools.client_input() as usize).max(3 * env.cache_request_bytes());
         let request_max = usage.ceiling().saturating_sub(others).max(usual_max);
-        let (mut holders, mut draining, mut slow) = (Vec::new(), pass.in_flight_bytes(), 0);
+        let (mut holders, mut draining) = (Vec::new(), pass.in_flight_bytes());
+        let (mut forwarded, mut slow) = (0, 0);
         let asking = asking.map(|it| (&mut *it.client, it.bytes));
         for (client, added) in clients.iter_mut().map(|it| (it, 0)).chain(asking) {
             let (connection, size) = (client.connection, client.size(ring) + added);
@@ -342,6 +345,7 @@ impl ClientMemory<'_> {
                     || client.outstanding > 0;
             if bytes > FREE_BYTES && is_moving && !waits && conduct != Conduct::Stalled {
                 draining += bytes;
+                forwarded += client.plain.as_ref().map_or(0, |it| it.counted_bytes.min(bytes));
             }
             slow += if conduct >= Conduct::Slow && bytes > FREE_BYTES { bytes } else { 0 };
             let transfer_ms = client.transfer_ms(env.now.monotonic_ms);
@@ -361,6 +365,7 @@ impl ClientMemory<'_> {
         let displacing = slow.min(if is_pressed { pool.charge.bytes() } else { before });
         pool.displacing = Some(Queued::new((), displacing, &pressure.displacing_bytes));
         pool.draining = Some(Queued::new((), draining, &pressure.draining_bytes));
+        pool.forwarded = Some(Queued::new((), forwarded, &pressure.forwarded_bytes));
         (pool.surveyed_ms, pool.surveyed_bytes) = (env.now.monotonic_ms, pool.client_bytes);
         holders
     }

@@ -277,7 +277,10 @@ impl NetRole {
         let Self { gate, pass, forwarding, waits, users, pool, drain, env, .. } = self;
         let context = gate::Context { ring, pass, forwarding, waits, users, pool, drain, env };
         let verdict = gate.decide_large(client, request, context).and_then(|action| {
-            let copies = request_size::copy_bytes(client, request.argv, request.bytes);
+            let mut copies = request_size::copy_bytes(client, request.argv, request.bytes);
+            if let (Action::Forward { plan, .. }, Some(forwarding)) = (action, &self.forwarding) {
+                copies += forwarding.loopback_bytes(client, request, plan);
+            }
             self.admit_request(ring, client, copies)?;
             Ok(action)
         });
