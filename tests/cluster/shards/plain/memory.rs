@@ -175,7 +175,7 @@ fn requests_for_a_slow_shard_do_not_take_the_turns_of_other_shards() {
 
 /// The node holds the request while its own remote session receives a second copy.
 #[test]
-fn a_large_request_for_the_own_shard_of_a_full_node_is_answered() {
+fn a_large_request_for_a_full_shard_is_answered() {
     let _permit = permit::heavy();
     let shards = start_small(2, "folded");
     let it = &mut client(&shards, 0);
@@ -183,12 +183,29 @@ fn a_large_request_for_the_own_shard_of_a_full_node_is_answered() {
         let fill = (0..52).map(|key| format!("SETRANGE {{b}}{batch}:{key} 20000 x"));
         it.pipeline(&Vec::from_iter(fill)).unwrap();
     }
+    let key = |megabytes| [&b"{b}"[..], &vec![b'k'; megabytes * MB]].concat();
     for megabytes in [4, 12, 14, 16, 25] {
-        let key = [&b"{b}"[..], &vec![b'k'; megabytes * MB]].concat();
-        let reply = it.call_argv(&[b"EXISTS", &key]);
+        let reply = it.call_argv(&[b"EXISTS", &key(megabytes)]);
         let is_refused = megabytes > 4 && reply.text().contains("OOM the request is too large");
         assert!(reply == Value::Integer(0) || is_refused, "{megabytes} MB: {reply:?}");
     }
     check(it, "EXISTS {b}0:0", "1");
     check_peaks(&shards);
+}
+
+#[test]
+fn a_read_whose_session_is_always_disconnected_soon_fails() {
+    let plain = "--plain-clients yes --spread-databases 0";
+    let mut shards = Shards::plan(2, 1, &format!("{plain} --client-query-buffer-limit 1mb"));
+    shards.start_next();
+    shards.options = plain.to_owned();
+    shards.start_next();
+    shards.wait_until_ready();
+    let it = &mut client(&shards, 1);
+    let reply = it.call_argv(&[b"EXISTS", &[&b"{b}"[..], &vec![b'k'; 2 * MB]].concat()]);
+    assert!(reply.text().contains("SHARDDOWN"), "{reply:?}");
+    check(it, "EXISTS b", "0");
+    let log = shards.shards[0][0].log();
+    // A new slot map starts the count again.
+    assert!((2..=6).contains(&log.matches("client-query-buffer-limit exceeded").count()), "{log}");
 }

@@ -344,11 +344,14 @@ impl PlainClient {
     ) {
         let upstream = self.upstreams.iter_mut().find_map(|it| it.with_channel(channel));
         let Some(upstream) = upstream else { return };
+        let is_dropped = end == End::Broken && !context.forwarding.links.is_retired(upstream.link);
         // The owner disconnects a session whose client does not read, and would do so again.
-        let is_evicted = end == End::Broken
-            && upstream.is_paused
-            && context.ring.queued_bytes(context.connection) > 0
-            && !context.forwarding.links.is_retired(upstream.link);
+        let is_evicted =
+            is_dropped && upstream.is_paused && context.ring.queued_bytes(context.connection) > 0;
+        // So it does if it has no memory for the request, which therefore gets only one retry.
+        if is_dropped && upstream.in_flight > 0 {
+            self.waited_ms += context.timeout_ms(Kind::Read).div_ceil(2);
+        }
         if is_evicted || is_leaving && upstream.in_flight > 0 {
             context.ring.close(context.connection);
         }
