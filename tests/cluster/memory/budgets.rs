@@ -158,14 +158,18 @@ fn a_script_with_the_largest_argument_stays_within_the_limit() {
     check_unharmed(&mut cluster, 256);
 }
 
-/// Three nodes of 256 MiB, with as much data as a store can hold.
+/// Three nodes of 256 MiB, with as much data as a store can hold. The second has applied all of it.
 fn full_store(layout: Layout) -> Cluster {
     let cluster = Cluster::start_with(layout, "--memory-limit 256mb");
     wait_for_ceiling(&cluster, 256);
-    let mut client = cluster.client(0);
+    let mut client = cluster.client(1);
     for batch in 0..185 {
-        let fill = (0..52).map(|it| format!("SETRANGE {batch}:{it} 20000 x"));
-        client.pipeline(&Vec::from_iter(fill)).unwrap();
+        let fill = Vec::from_iter((0..52).map(|it| format!("SETRANGE {batch}:{it} 20000 x")));
+        // Memory can be short for a moment before the store is full.
+        wait::until_true("room for the data", LONG, || {
+            let replies = client.pipeline(&fill).unwrap();
+            replies.iter().all(|it| *it == Value::Integer(20_001)) || batch >= 175
+        });
     }
     cluster
 }
@@ -193,8 +197,8 @@ fn a_request_that_does_not_fit_is_refused_and_keeps_its_connection() {
     for layout in [Layout::Folded, Layout::Split] {
         let mut cluster = full_store(layout);
         let (mut client, ping) = (cluster.client(1), encode(&[b"PING"]));
-        // The first is refused after it has been parsed, and the second before.
-        for (count, key) in [(600_000, &b"k"[..]), (1_000_000, b"0123456789")] {
+        // The first does not fit once it is parsed, and the second not even for parsing.
+        for (count, key) in [(800_000, &b"k"[..]), (1_000_000, b"0123456789")] {
             client.send(&[exists(&vec![key; count]), ping.clone()].concat()).unwrap();
             let refusal = client.receive().unwrap().text();
             assert!(refusal.contains("OOM the request is too large"), "{count}: {refusal}");
