@@ -532,7 +532,7 @@ impl NetRole {
         }
     }
 
-    /// Makes room for an incomplete request. Returns false if its client was disconnected instead.
+    /// Makes room where no request can be refused. Returns false if the client was disconnected.
     #[inline]
     fn admit_bytes(&mut self, ring: &mut Ring, client: &mut Client, bytes: usize) -> bool {
         bytes < ADMITTED_BYTES_MIN || self.memory().admit(ring, client, bytes)

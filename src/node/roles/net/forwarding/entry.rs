@@ -306,7 +306,7 @@ impl Forwarding {
         Ok(())
     }
 
-    /// The size of the attachments that a remote session on this very node receives again.
+    /// The size of the attachments that a remote session on this node receives again.
     #[cold]
     pub(crate) fn loopback_bytes(
         &self,

@@ -1,4 +1,4 @@
-//! What a large request allocates on its way into a pass. If that does not fit, it gets `-OOM`.
+//! What a large request allocates before it enters a pass. If that does not fit, it gets `-OOM`.
 
 use crate::engine::command::{Handler, NodeCommand, lookup, spec};
 use crate::net::resp::arguments_max;
