@@ -106,7 +106,12 @@ fn activity(before: &Info, after: &Info) -> Activity {
     if ["run_id", "role"].iter().any(differs) {
         return Activity::Restart;
     }
-    let saves = ["rdb_saves", "rdb_last_save_time", "rdb_bgsave_in_progress"];
+    // Only a save that reaches the disk resets the count, and it also sets the time. The other
+    // signs include a transfer to a replica, such as the import's own.
+    let saves: &[&str] = match could_save_unseen(before) {
+        true => &["rdb_last_save_time", "rdb_saves", "rdb_bgsave_in_progress"],
+        false => &["rdb_last_save_time"],
+    };
     let changes = unsaved(after).zip(unsaved(before)).filter(|_| !saves.iter().any(differs));
     let changes = changes.and_then(|(after, before)| after.checked_sub(before));
     match (changes, Calls::between(before, after)) {
@@ -116,6 +121,12 @@ fn activity(before: &Info, after: &Info) -> Activity {
         (_, Some(Calls { blocking: 0, .. })) => Activity::None,
         _ => Activity::Unknown,
     }
+}
+
+/// Whether the next save could leave the time of the last one as it is, in whole seconds.
+fn could_save_unseen(info: &Info) -> bool {
+    let times = info.number("server_time_usec").zip(info.number("rdb_last_save_time"));
+    times.is_none_or(|(now, saved)| Duration::from_micros(now).as_secs() <= saved)
 }
 
 /// Servers that only imitate the field report a constant 0.
@@ -168,8 +179,11 @@ impl Calls {
 #[test]
 fn only_real_changes_count_and_unknown_is_not_none() {
     let info = |fields: &str| {
-        let fields =
-            fields.replace("dirty", "rdb_changes_since_last_save").replace('+', "cmdstat_");
+        let fields = fields
+            .replace("dirty", "rdb_changes_since_last_save")
+            .replace("saving", "rdb_bgsave_in_progress")
+            .replace("saved", "server_time_usec:9500000 rdb_last_save_time")
+            .replace('+', "cmdstat_");
         Info::parse(&format!("# All\n{}", fields.replace('=', ":calls=").replace(' ', "\n")))
     };
     for (before, after, expected) in [
@@ -180,6 +194,9 @@ fn only_real_changes_count_and_unknown_is_not_none() {
         ("dirty:5 +set=5", "dirty:0 rdb_saves:1 +set=5 +function|list=1", Activity::None),
         ("dirty:5 +set=5", "dirty:5 rdb_saves:1 +set=10", Activity::Writes),
         ("dirty:5 +set=5", "dirty:0 rdb_saves:1 +set=5 +brpop=1", Activity::Unknown),
+        ("dirty:5 saved:8 saving:1 +lpop=1", "dirty:5 saved:8 saving:0 +lpop=2", Activity::None),
+        ("dirty:5 saved:9 saving:1 +lpop=1", "dirty:5 saved:9 saving:0 +lpop=6", Activity::Writes),
+        ("dirty:5 saved:8 saving:1 +lpop=1", "dirty:5 saved:9 saving:0 +lpop=6", Activity::Writes),
         ("dirty:0 +get=5", "dirty:0 +xgroup|create=1", Activity::Writes),
         ("role:slave dirty:5 +del=1", "role:slave dirty:6 +del=2", Activity::None),
         ("dirty:5", "dirty:6", Activity::Writes),
