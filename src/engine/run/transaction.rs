@@ -46,7 +46,7 @@ impl Context<'_> {
         self.request.work.scope = Scope::Transaction;
         let measured = exec.caller.filter(|_| self.may_reply_too_much(ahead.clone()));
         let mut budget = self.transaction_budget(ahead.clone());
-        let is_draining = self.keyspace.rejects_growth() && ahead.clone().any(|it| may_grow(&it));
+        let is_draining = self.is_draining(ahead.clone());
         if is_draining {
             budget.forbid_growth();
         }
@@ -76,6 +76,12 @@ impl Context<'_> {
             && !self.keyspace.can_make_room()
             && commands.clone().next().is_some_and(|it| spec(it.id).removes_data())
             && commands.clone().all(|it| is_undone(&it))
+    }
+
+    /// Whether a transaction that has been admitted may add only as much as it removes.
+    #[inline]
+    fn is_draining<'b>(&self, mut commands: impl Iterator<Item = Command<'b>>) -> bool {
+        self.keyspace.rejects_growth() && commands.any(|it| may_grow(&it))
     }
 
     /// Whether the commands cannot exceed the budget, and so need no undo log. That is the usual
@@ -145,7 +151,7 @@ impl Context<'_> {
             let retry = retry.get_or_insert_with(|| {
                 Retry::of_commands(self.keyspace, again.clone(), has_watched)
             });
-            let may_retry = self.retries_any_write()
+            let may_retry = self.retries_writes()
                 && again.clone().all(|it| is_undone(&it))
                 && retry.note_failure(self, false);
             self.roll_back();
@@ -156,6 +162,9 @@ impl Context<'_> {
             self.request.work.scope = Scope::Transaction;
             self.checkpoint();
             self.entry.checkpoints.account = Some(account);
+            if self.is_draining(again.clone()) {
+                self.entry.checkpoints.budget.forbid_growth();
+            }
             self.run_until_failure(again.clone(), measured);
         }
         self.commit();

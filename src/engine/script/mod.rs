@@ -584,8 +584,8 @@ fn run(
         caller = caller_of(context, job, (flags, is_ro), (buffers, 0));
         match account.and_then(|it| run_again(&mut caller, job, (limits, seed), it)) {
             Some(next) => attempt = next,
-            // It has left too little for its result, which a cache can change.
-            None if account.is_some() && caller.context().retries_any_write() => {
+            // It has left too little for its result, which eviction can change.
+            None if account.is_some() && caller.context().retries_writes() => {
                 attempt = Attempt::Exceeded(Stop::Budget);
             }
             None => break,
@@ -670,7 +670,12 @@ fn run_again(
     let context = caller.context();
     *context.random = Random::new(seed);
     let mut limits = limits.of_fresh_state(context, job);
-    limits.memory = account.lua_bytes_max(context.keyspace, 0);
+    // The account covers Lua's copy of the arguments, which this limit does not.
+    let input_bytes = if context.level.has(Feature::Retries) { job.input_bytes() } else { 0 };
+    limits.memory = account.lua_bytes_max(context.keyspace, 0).saturating_sub(input_bytes);
+    if limits.memory == 0 {
+        return Some(Attempt::Exceeded(Stop::Budget));
+    }
     limits.footprint = 0;
     // The account does not see what the libraries allocate outside Lua. They take half of this.
     limits.spare_memory = Some(account.bytes / if limits.stops_at_long_text { 3 } else { 16 });

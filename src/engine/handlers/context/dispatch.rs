@@ -284,7 +284,7 @@ impl Context<'_> {
             {
                 self.entry.incident = Some(Incident::OverBudget(lack));
             }
-            Some(lack) if self.retries_any_write() => self.entry.checkpoints.exceed(lack),
+            Some(lack) if self.retries_writes() => self.entry.checkpoints.exceed(lack),
             _ => {}
         }
         self.local.stats.commands[slot_of(command)].failed += 1;

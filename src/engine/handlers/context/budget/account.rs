@@ -17,8 +17,8 @@ const ARGUMENTS_INCLUDED: usize = 8;
 /// At this rate, a collection is paid for before the undo log decides to copy it.
 const BYTES_PER_ARGUMENT: usize = 256;
 
-/// In a cache, a command may take the rest of the account divided by this, for its changes and
-/// again for its reply.
+/// A command may take the rest of the account divided by this, for its changes and again for its
+/// reply.
 pub(super) const COMMAND_SHARE: usize = 2;
 
 /// All sizes are estimates of real memory, and the same on all nodes.
@@ -28,7 +28,7 @@ pub(in crate::engine) struct Account {
     /// What Lua may take together with its holes, before any changes.
     pub(super) lendable: usize,
     pub(super) start_bytes: usize,
-    /// What the request may add to a cache. `None` for a cleanup, which must shrink the data.
+    /// What the request may add to the data. `None` for a cleanup, which must shrink the data.
     pub(super) growth_max: Option<usize>,
     /// The arguments of long commands, each of which may have left an undo step.
     pub(super) arguments: usize,
@@ -60,7 +60,8 @@ impl Account {
         budget.held_bytes_max = keyspace.memory() + keyspace.undo_bytes() + share;
         budget.has_account = true;
         if let Some(growth_max) = self.growth_max {
-            budget.data_bytes_max = budget.data_bytes_max.min(self.start_bytes + growth_max);
+            let bytes_max = self.start_bytes.saturating_add(growth_max);
+            budget.data_bytes_max = budget.data_bytes_max.min(bytes_max);
         }
         share.clamp(COMMAND_GROWTH_BYTES, LUA_BYTES_MAX / 3)
     }

@@ -7,7 +7,7 @@ use crate::engine::keyspace::Keyspace;
 use crate::level::Feature;
 
 /// The log and Lua each hold a script's arguments, and none of its limits covers those copies.
-pub(super) const SCRIPT_INPUT_COPIES: usize = 2;
+const SCRIPT_INPUT_COPIES: usize = 2;
 
 /// The size of one copy of these arguments, with their lengths, references and headers.
 #[inline]

@@ -19,8 +19,8 @@ use crate::numbers::MemberId;
 const OK: &str = "+OK\r\n";
 const SCRIPT_OVER_BUDGET: &str = "-OOM Script was stopped and rolled back";
 
-/// An engine whose only voter has 64 MiB. A command may allocate 14 MiB, and a script a third of
-/// that.
+/// An engine whose only voter has 64 MiB. In its first run, a command may allocate 14 MiB, and a
+/// script a third of that.
 fn small() -> Engine {
     let mut engine = engine();
     report(&mut engine, 1, 64, false);
@@ -100,7 +100,7 @@ fn a_command_whose_result_does_not_fit_changes_nothing() {
 #[test]
 fn restore_stops_unpacking_at_the_budget() {
     let mut source = engine();
-    eval(&mut source, "for i = 1, 2e5 do redis.call('SADD', 'set', i) end");
+    eval(&mut source, "for i = 1, 4e5 do redis.call('SADD', 'set', i) end");
     let reply = run_line(&mut source, Resp2, "DUMP set");
     let start = reply.iter().position(|byte| *byte == b'\n').unwrap() + 1;
     let restore: [&[u8]; 4] = [b"RESTORE", b"k", b"0", &reply[start..reply.len() - 2]];
@@ -464,7 +464,7 @@ fn a_move_needs_room_for_its_copies() {
         let mut engine = engine();
         let fill = format!(
             "local function add(key, element) redis.call({add}) end
-             for i = 1, 100 do add(0, i .. ('x'):rep(1e5)) add(i, ('y'):rep(300)) end"
+             for i = 1, 100 do add(0, i .. ('x'):rep(15e4)) add(i, ('y'):rep(300)) end"
         );
         assert_eq!(eval(&mut engine, &fill), "$-1\r\n");
         report(&mut engine, 1, 64, false);
@@ -600,9 +600,9 @@ fn the_undo_steps_of_a_large_value_are_charged() {
     eval(&mut engine, "for i = 1, 2000 do redis.call('HSET', 'h', i, ('x'):rep(1e4)) end");
     report(&mut engine, 1, 64, false);
     let count = |key, to| format!("for i = 1, {to} do redis.call('HINCRBY', '{key}', 'n', 1) end");
-    assert!(eval(&mut engine, &count("h", 20_000)).starts_with(SCRIPT_OVER_BUDGET));
+    assert!(eval(&mut engine, &count("h", 60_000)).starts_with(SCRIPT_OVER_BUDGET));
     assert_eq!(eval(&mut engine, &count("h", 5000)), "$-1\r\n");
-    assert_eq!(eval(&mut engine, &count("small", 20_000)), "$-1\r\n");
+    assert_eq!(eval(&mut engine, &count("small", 60_000)), "$-1\r\n");
 }
 
 #[test]

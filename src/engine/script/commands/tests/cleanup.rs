@@ -3,6 +3,7 @@
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol::Resp2;
 use crate::engine::testing::{advance, check, engine, exec, run_words};
+use crate::level::Level;
 use crate::sys::counting::{heap_bytes, take_transient};
 
 const JOBS: usize = 17_000;
@@ -53,10 +54,13 @@ fn a_full_store_can_drain_a_backlog_within_its_free_memory() {
         ("'ZADD', 'q', i, id", "ZRANGE", "redis.call('ZREMRANGEBYRANK', 'q', 0, -1)"),
         ("'ZADD', 'q', i, id", "ZRANGE", batches),
     ] {
-        let mut engine = full_store(JOBS, add);
         let script = format!("local ids = redis.call('{range}', 'q', 0, -1) {DELETE} {trim}");
-        assert_eq!(eval_within(&mut engine, FREE_BYTES, &script), "$-1\r\n", "{trim}");
-        check(&mut engine, "DBSIZE", ":1\r\n");
+        for level in [Level::LOWEST, Level::HIGHEST] {
+            let mut engine = full_store(JOBS, add);
+            engine.set_level(level);
+            assert_eq!(eval_within(&mut engine, FREE_BYTES, &script), "$-1\r\n", "{trim}");
+            check(&mut engine, "DBSIZE", ":1\r\n");
+        }
     }
 }
 
@@ -66,11 +70,10 @@ fn hoard(megabytes: usize) -> String {
 }
 
 #[test]
-fn a_second_run_is_bounded_and_must_shrink_the_data() {
+fn a_second_run_is_bounded() {
     let mut engine = full_store(100, "'RPUSH', 'q', id");
     let (before, pop) = (engine.keyspace.memory(), "redis.call('LPOP', 'q')");
     for script in [
-        hoard(7),
         format!("{pop} {}", hoard(100)),
         format!("{pop} {} return {{unpack(all, 1, 1500)}}", hoard(7)),
         format!("{pop} {} redis.call('GETRANGE', 'other', 0, 3e6)", hoard(7)),
@@ -79,14 +82,25 @@ fn a_second_run_is_bounded_and_must_shrink_the_data() {
             hoard(7)
         ),
     ] {
-        let reply = eval_within(&mut engine, FREE_BYTES, &script);
-        assert!(reply.contains(" Script was stopped"), "{script}: {reply:.80}");
-        assert_eq!(engine.keyspace.memory(), before);
+        for level in [Level::LOWEST, Level::HIGHEST] {
+            engine.set_level(level);
+            let reply = eval_within(&mut engine, FREE_BYTES, &script);
+            assert!(reply.contains(" Script was stopped"), "{script}: {reply:.80}");
+            assert_eq!(engine.keyspace.memory(), before);
+        }
     }
 }
 
 #[test]
-fn only_a_cleanup_runs_twice_and_it_takes_effect_once() {
+fn only_at_the_lowest_level_must_a_second_run_shrink_the_data() {
+    let mut engine = full_store(100, "'RPUSH', 'q', id");
+    assert_eq!(eval_within(&mut engine, FREE_BYTES, &hoard(7)), "$-1\r\n");
+    engine.set_level(Level::LOWEST);
+    assert!(eval_within(&mut engine, FREE_BYTES, &hoard(7)).contains(" Script was stopped"));
+}
+
+#[test]
+fn a_script_runs_twice_only_if_that_can_help_and_takes_effect_once() {
     let mut engine = full_store(100, "'RPUSH', 'q', id");
     let before = engine.stats().total_commands;
     assert!(eval(&mut engine, "redis.call('SET', 'k', 1)").starts_with("-OOM"));

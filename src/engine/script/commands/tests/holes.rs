@@ -61,7 +61,7 @@ fn holes_share_the_free_memory_with_changes_and_replies() {
     for (before, after, error) in [
         (write, "", TOO_MUCH),
         ("", write, OVER_BUDGET),
-        ("", "for i = 1, 15e3 do redis.call('SET', i, kept[1] .. kept[2]) end", TOO_MUCH),
+        ("", "for i = 1, 15e3 do redis.call('SET', i, kept[1] .. kept[2]) end", OVER_BUDGET),
         ("", "redis.call('RPUSH', 'k', unpack(repeated(kept[#kept], 40)))", OVER_BUDGET),
         ("", "redis.call('SET', 'k', 1) return repeated(kept[#kept], 50)", OVER_BUDGET),
         ("", "cjson.encode(repeated(kept[#kept], 25))", "-ERR"),

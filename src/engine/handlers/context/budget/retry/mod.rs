@@ -3,16 +3,17 @@
 //! All runs are part of one log entry, so the client sees only the last reply, nothing overtakes
 //! the request, and a failover cannot repeat it.
 //!
-//! - In a cache, any write first gets all the memory that the voters have free. If that is too
-//!   little, every node evicts the same keys, and defragments. A command that has said how much it
-//!   lacks gets that much. Otherwise the memory doubles, up to half the size of the cache.
-//! - A store cannot evict, and needs its free memory to stay free. Only a script gets it, once, and
-//!   must then shrink the data: a *cleanup*.
+//! A write first gets all the memory that the voters have free. If that is too little in a cache,
+//! every node evicts the same keys, and defragments. A command that has said how much it lacks gets
+//! that much. Otherwise the memory doubles, up to half the size of the cache. A store has nothing
+//! to evict, and its data may grow no further than in the first run.
+
+mod cleanup;
 
 use std::collections::BTreeMap;
 
-use super::account::{Account, COMMAND_SHARE, LUA_BYTES_MAX};
-use super::free::{SCRIPT_INPUT_COPIES, free_bytes, input_bytes, lendable_bytes};
+use super::account::{Account, COMMAND_SHARE};
+use super::free::{free_bytes, input_bytes, lendable_bytes};
 use super::request_share;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::work::{Scope, Work};
@@ -41,7 +42,7 @@ pub(in crate::engine) enum Lack {
     Unknown,
     /// This much more room for one command.
     Bytes(usize),
-    /// No room that a cache can make.
+    /// More than is free, or can be evicted.
     TooMuch,
 }
 
@@ -60,7 +61,7 @@ pub(in crate::engine) struct Retry {
     runs: usize,
     /// What earlier runs were charged for, and the next will not be.
     prepaid: usize,
-    /// The size of the data before a cleanup.
+    /// The size of the data before a [`cleanup`].
     cleanup_start: Option<usize>,
 }
 
@@ -103,32 +104,24 @@ impl Retry {
         let (Some(pools), Some(budget)) = (keyspace.pools(), checkpoints.budget()) else {
             return false;
         };
-        if checkpoints.depth() > 1
-            || keyspace.ceiling().is_any_voter_leaking()
-            || self.cleanup_start.is_some()
-        {
+        if checkpoints.depth() > 1 || keyspace.ceiling().is_any_voter_leaking() {
             return false;
         }
-        if context.retries_any_write() {
-            let held =
-                (keyspace.memory() + keyspace.undo_bytes()).saturating_sub(budget.start_bytes);
-            self.prepaid += keyspace.first_change_bytes();
-            self.lack = match checkpoints.lack {
-                Lack::TooMuch => Lack::TooMuch,
-                // The first run had other limits.
-                _ if self.bytes == 0 => Lack::Unknown,
-                // No key is evicted for a script that merely hoards values.
-                _ if is_of_lua && held < self.bytes / 4 => Lack::TooMuch,
-                Lack::Bytes(bytes) => Lack::Bytes(bytes.saturating_mul(COMMAND_SHARE)),
-                Lack::Unknown => Lack::Unknown,
-            };
-            return self.lack != Lack::TooMuch;
+        if !context.level.has(Feature::Retries) {
+            return self.note_cleanup(context, pools, budget.start_bytes);
         }
-        // A worker records its result before it reads the list of old jobs.
-        let growth_max = if checkpoints.failure().is_none() { pools.grace() } else { 0 };
-        (self.cleanup_start, self.prepaid) =
-            (Some(budget.start_bytes), 2 * keyspace.changed_key_bytes());
-        self.bytes == 0 && keyspace.memory() < budget.start_bytes + growth_max
+        let held = (keyspace.memory() + keyspace.undo_bytes()).saturating_sub(budget.start_bytes);
+        self.prepaid += keyspace.first_change_bytes();
+        self.lack = match checkpoints.lack {
+            Lack::TooMuch => Lack::TooMuch,
+            // The first run had other limits.
+            _ if self.bytes == 0 => Lack::Unknown,
+            // No key is evicted for a script that merely hoards values.
+            _ if is_of_lua && held < self.bytes / 4 => Lack::TooMuch,
+            Lack::Bytes(bytes) => Lack::Bytes(bytes.saturating_mul(COMMAND_SHARE)),
+            Lack::Unknown => Lack::Unknown,
+        };
+        context.retries_writes() && self.lack != Lack::TooMuch
     }
 
     /// Makes room for the next run of a script or transaction, which has been rolled back. There is
@@ -138,26 +131,19 @@ impl Retry {
         context: &mut Context<'_>,
         first_bytes: usize,
     ) -> Option<Account> {
-        let (pools, start_bytes) = (context.keyspace.pools()?, context.keyspace.memory());
-        // Listing the smallest keys takes about three times their size.
-        let listed = |data_bytes: usize| 3 * data_bytes;
+        let (keyspace, pools) = (&*context.keyspace, context.keyspace.pools()?);
         if let Some(start_bytes) = self.cleanup_start {
-            let keyspace = &*context.keyspace;
-            let input = context.free_beside_input(self.input_bytes).map_or(0, |_| self.input_bytes);
-            let free = free_bytes(keyspace, pools, start_bytes)
-                .saturating_sub(SCRIPT_INPUT_COPIES * input);
-            let [bytes, lendable] = [
-                free.min(listed(start_bytes)).min(LUA_BYTES_MAX),
-                lendable_bytes(keyspace, pools, start_bytes).saturating_sub(input),
-            ]
-            .map(|it| it.saturating_sub(self.prepaid));
-            let account = Account { bytes, lendable, start_bytes, growth_max: None, arguments: 0 };
-            return Some(account).filter(|_| bytes > first_bytes);
+            let account = self.cleanup_account(keyspace, pools, start_bytes);
+            return Some(account).filter(|it| it.bytes > first_bytes);
         }
-        let bytes_max = listed(start_bytes).max(context.keyspace.bound()?);
-        let evictable = (bytes_max > first_bytes).then(|| context.keyspace.evictable_bytes())?;
-        let growth_max =
-            growth_max(context.keyspace, evictable).max(request_share(context.keyspace));
+        let size = keyspace.bound().unwrap_or(pools.cache() as usize);
+        let bytes_max = listed_bytes(keyspace.memory()).max(size);
+        let evictable = (bytes_max > first_bytes).then(|| evictable_bytes(keyspace))?;
+        // A full store's budget has the allowance for workers, which must not shrink here.
+        let growth_max = match keyspace.can_make_room() {
+            true => growth_max(keyspace, evictable).max(request_share(keyspace)),
+            false => usize::MAX,
+        };
         let bytes = self.make_room(context, evictable, bytes_max)?;
         let (keyspace, start_bytes) = (&*context.keyspace, context.keyspace.memory());
         let lendable =
@@ -242,24 +228,40 @@ impl Retry {
     }
 }
 
+/// Listing the smallest keys takes about three times their size.
+fn listed_bytes(data_bytes: usize) -> usize {
+    3 * data_bytes
+}
+
+fn evictable_bytes(keyspace: &Keyspace) -> usize {
+    if keyspace.can_make_room() { keyspace.evictable_bytes() } else { 0 }
+}
+
 /// The most that a request can get: what is free anyway, or else what a cache evicts for. The
 /// latter stays the same while the cache is smaller than planned.
 fn request_bytes_max(keyspace: &Keyspace, data_bytes: usize) -> usize {
     let free = keyspace.pools().map_or(0, |it| free_bytes(keyspace, it, data_bytes));
-    free.max(keyspace.planned_bound().unwrap_or(usize::MAX) / GROWTH_SHARE)
+    match keyspace.can_make_room() {
+        true => free.max(keyspace.planned_bound().unwrap_or(usize::MAX) / GROWTH_SHARE),
+        false => free,
+    }
 }
 
-/// What a request may add to a cache, which must be able to return to its bound.
+/// What a request may add to the data, which must be able to return to its bound.
 fn growth_max(keyspace: &Keyspace, evictable: usize) -> usize {
-    let (bound, bytes) = (keyspace.bound().unwrap_or(0), keyspace.memory());
+    let bound = match keyspace.can_make_room() {
+        true => keyspace.bound().unwrap_or(0),
+        false if keyspace.ceiling().is_any_voter_short() => 0,
+        false => keyspace.full_bytes(),
+    };
+    let bytes = keyspace.memory();
     (bound + evictable).saturating_sub(bytes).min(request_bytes_max(keyspace, bytes))
 }
 
 impl Context<'_> {
-    /// Whether this is a cache that makes room for a request that exceeds its budget.
-    pub(in crate::engine) fn retries_any_write(&self) -> bool {
+    /// Whether a request that exceeds its budget may run again.
+    pub(in crate::engine) fn retries_writes(&self) -> bool {
         self.level.has(Feature::Retries)
-            && self.keyspace.can_make_room()
             && !self.keyspace.are_reads_local()
             && !self.keyspace.ceiling().is_any_voter_leaking()
     }
@@ -289,7 +291,9 @@ impl Context<'_> {
             CommandError::OverBudgetBy(bytes) => Some(self.lack_of(self.room_bytes(), *bytes)),
             // Nothing is evicted for a pop of its own, since it does not amplify.
             CommandError::PopTooLarge(bytes)
-                if self.request.work.scope == Scope::Script && self.retries_any_write() =>
+                if self.request.work.scope == Scope::Script
+                    && self.retries_writes()
+                    && self.keyspace.can_make_room() =>
             {
                 Some(self.lack_of_reply(*bytes))
             }
@@ -309,7 +313,7 @@ impl Context<'_> {
         let is_of_client = self.request.work.scope == Scope::Command
             && !(self.request.is_retry || self.request.is_migrated)
             && traits.spec.is_scriptable();
-        let applies = is_of_client && traits.spec.is_write() && self.retries_any_write();
+        let applies = is_of_client && traits.spec.is_write() && self.retries_writes();
         if !applies || self.lack_in(&error).is_none_or(|it| it == Lack::TooMuch) {
             return Err(error);
         }
@@ -319,7 +323,7 @@ impl Context<'_> {
         let result = loop {
             let Some(lack) = self.lack_in(&error) else { break Err(error) };
             (retry.bytes, retry.lack) = (self.room_bytes(), lack);
-            let evictable = self.keyspace.evictable_bytes();
+            let evictable = evictable_bytes(self.keyspace);
             let bytes_max = growth_max(self.keyspace, evictable);
             let Some(bytes) = retry.make_room(self, evictable, bytes_max) else { break Err(error) };
             (self.entry.granted_bytes, self.request.work) = (bytes, Work::default());

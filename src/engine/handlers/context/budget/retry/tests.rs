@@ -104,6 +104,52 @@ fn a_full_cache_makes_room_for_a_quarter_of_its_size_in_the_same_way_on_all_node
 }
 
 #[test]
+fn a_store_runs_a_write_again_with_its_free_memory() {
+    let copy = script("return redis.call('COPY', 'source', 'new')");
+    let pieces = "for i = 0, 159 do redis.call('SETRANGE', 'new', i * 1e5 + 99999, 'x') end";
+    let store = |bytes| filled(bytes, "maxmemory-policy noeviction", "SETRANGE source 15999999 x");
+    for line in
+        ["INCR runs; COPY source new", &copy, &format!("SET other 1; {copy}"), &script(pieces)]
+    {
+        check_costs_nothing(&mut store(BOUND), line);
+        let mut engine = store(DEFAULT_BOUND);
+        engine.set_level(Level::LOWEST);
+        check_costs_nothing(&mut engine, line);
+        engine.set_level(Level::HIGHEST);
+        let (before, _) = (heap_bytes().wrapping_sub(engine.keyspace.memory()), take_transient());
+        let reply = run(&mut engine, line);
+        let peak = heap_bytes().wrapping_add(take_transient()).wrapping_sub(before);
+        assert!(!reply.contains("OOM") && peak <= USABLE_BYTES, "{line}: {reply}, {peak}");
+        check(&mut engine, "STRLEN new", ":16000000\r\n");
+        check(&mut engine, "GET runs", "$1\r\n1\r\n");
+        assert_eq!(engine.stats().forced_evictions, 0);
+    }
+}
+
+#[test]
+fn a_command_may_fill_a_store_but_not_overfill_it() {
+    let mut engine = filled(DEFAULT_BOUND, "maxmemory-policy noeviction", "SET k v");
+    let (room, first) =
+        (engine.keyspace.full_bytes() - engine.keyspace.memory(), headroom(&engine.keyspace));
+    assert!(first + 2 * MB < room, "{first}, {room}");
+    check_costs_nothing(&mut engine, &format!("SETRANGE new {} x", room + MB));
+    let len = first + MB;
+    assert_eq!(run(&mut engine, &format!("SETRANGE new {} x", len - 1)), format!(":{len}\r\n"));
+}
+
+#[test]
+fn a_transaction_that_drains_a_full_store_adds_nothing_in_its_second_run() {
+    let set = format!("SET long {}", "x".repeat(3_000_000));
+    let mut engine = filled(72 * MB, "maxmemory-policy noeviction", &set);
+    check(&mut engine, "RPUSH jobs a b", ":2\r\n");
+    setting(&mut engine, &format!("MEMORY {} 1", 128 * MB));
+    let drain = "LPOP jobs; DEL 1; SETRANGE long 0 y";
+    check_costs_nothing(&mut engine, &format!("{drain}; SETRANGE new 100000 x"));
+    assert!(!run(&mut engine, drain).contains("OOM"));
+    check(&mut engine, "LLEN jobs", ":1\r\n");
+}
+
+#[test]
 fn a_large_result_is_not_evicted_as_the_cache_returns_to_its_size() {
     let mut engine = filled(DEFAULT_BOUND, "maxmemory-policy allkeys-lru", "SET k v");
     let evictions = |it: &Engine| it.stats().forced_evictions;
