@@ -6,4 +6,4 @@ mod inline;
 mod parse;
 
 pub use parse::{Arguments, Authentication, Limits, ParseState, Parsed, ProtocolError, parse};
-pub(crate) use parse::{arguments_max, scan};
+pub(crate) use parse::{arguments_max, scan, skip};

@@ -1,9 +1,9 @@
 //! No request takes a node beyond its memory limit, and large requests that fit still work.
 
-use crate::client::{Value, encode};
+use crate::client::Value;
 use crate::cluster::{Cluster, Layout, Node, check_same_digests};
 use crate::permit;
-use crate::process::{anonymous_memory, cap_address_space, peak_anonymous_memory, peak_memory};
+use crate::process::{anonymous_memory, cap_address_space, peak_memory};
 use crate::scenarios::report;
 use crate::wait::{self, LONG};
 
@@ -22,7 +22,7 @@ pub fn start(megabytes: [u64; 3], options: &str) -> Cluster {
     cluster
 }
 
-fn wait_for_ceiling(cluster: &Cluster, megabytes: u64) {
+pub fn wait_for_ceiling(cluster: &Cluster, megabytes: u64) {
     let expected = Some((megabytes * MB).to_string());
     let is_known = || cluster.nodes.iter().all(|node| node.info("mem_ceiling") == expected);
     wait::until_true("the memory ceiling", LONG, is_known);
@@ -156,60 +156,6 @@ fn a_script_with_the_largest_argument_stays_within_the_limit() {
         }
     }
     check_unharmed(&mut cluster, 256);
-}
-
-/// Three nodes of 256 MiB, with as much data as a store can hold. The second has applied all of it.
-fn full_store(layout: Layout) -> Cluster {
-    let cluster = Cluster::start_with(layout, "--memory-limit 256mb");
-    wait_for_ceiling(&cluster, 256);
-    let mut client = cluster.client(1);
-    for batch in 0..185 {
-        let fill = Vec::from_iter((0..52).map(|it| format!("SETRANGE {batch}:{it} 20000 x")));
-        // Memory can be short for a moment before the store is full.
-        wait::until_true("room for the data", LONG, || {
-            let replies = client.pipeline(&fill).unwrap();
-            replies.iter().all(|it| *it == Value::Integer(20_001)) || batch >= 175
-        });
-    }
-    cluster
-}
-
-fn exists(keys: &[&[u8]]) -> Vec<u8> {
-    encode(&[&[&b"EXISTS"[..], b"0:0"], keys].concat())
-}
-
-#[test]
-fn a_full_store_serves_a_read_with_large_arguments() {
-    let _permit = permit::whole_machine();
-    let (mut cluster, key) = (full_store(Layout::Folded), vec![b'k'; 20_000_000]);
-    let mut client = cluster.client(1);
-    for keys in [vec![&key[..]], key.chunks(300_000).collect()] {
-        client.send(&exists(&keys)).unwrap();
-        assert_eq!(client.receive().unwrap(), Value::Integer(1));
-    }
-    cluster.check_alive();
-    assert!(peak_anonymous_memory(cluster[1].pid()) < 256 * MB);
-}
-
-#[test]
-fn a_request_that_does_not_fit_is_refused_and_keeps_its_connection() {
-    let _permit = permit::whole_machine();
-    for layout in [Layout::Folded, Layout::Split] {
-        let mut cluster = full_store(layout);
-        let (mut client, ping) = (cluster.client(1), encode(&[b"PING"]));
-        // The first does not fit once it is parsed, and the second not even for parsing.
-        for (count, key) in [(800_000, &b"k"[..]), (1_000_000, b"0123456789")] {
-            client.send(&[exists(&vec![key; count]), ping.clone()].concat()).unwrap();
-            let refusal = client.receive().unwrap().text();
-            assert!(refusal.contains("OOM the request is too large"), "{count}: {refusal}");
-            assert_eq!(client.receive().unwrap().text(), "PONG");
-        }
-        client.send(&exists(&vec![&b"k"[..]; 50_000])).unwrap();
-        assert_eq!(client.receive().unwrap(), Value::Integer(1));
-        assert_eq!(client.info("evicted_clients").unwrap(), "0");
-        cluster.check_alive();
-        assert!(peak_anonymous_memory(cluster[1].pid()) < 256 * MB);
-    }
 }
 
 #[test]

@@ -11,7 +11,7 @@ on_both_layouts!(
     output_for_many_clients_is_stored_once,
     a_stream_entry_for_many_blocked_readers_is_stored_once,
     the_replies_of_many_passes_stay_within_the_limit,
-    an_endless_transaction_is_disconnected_and_the_cache_keeps_its_keys,
+    an_endless_transaction_is_refused_and_the_cache_keeps_its_keys,
 );
 
 const MIB: usize = 1 << 20;
@@ -112,19 +112,18 @@ fn the_replies_of_many_passes_stay_within_the_limit(layout: Layout) {
     assert!(peak < 128, "{peak} MB: {}", leader.log());
 }
 
-fn an_endless_transaction_is_disconnected_and_the_cache_keeps_its_keys(layout: Layout) {
+fn an_endless_transaction_is_refused_and_the_cache_keeps_its_keys(layout: Layout) {
     let _permit = permit::heavy();
     let cluster = start(layout, "--maxmemory-policy allkeys-lru --client-query-buffer-limit 1gb");
     let [mut admin, mut modest, mut endless] = [(); 3].map(|()| cluster.client(0));
     // A fuller cache would evict for a transaction of the largest size, and for its copy.
     (0..55).for_each(|key| _ = admin.call(&format!("SETRANGE {key} 1000000 x")));
     assert!(queue(&mut modest, 1));
-    endless.call("CLIENT SETNAME loader");
     endless.call("CLIENT NO-EVICT ON");
-    assert!(!queue(&mut endless, 300));
+    assert!(queue(&mut endless, 300));
+    assert!(endless.call("EXEC").text().starts_with("EXECABORT"));
     assert!(matches!(modest.call("EXEC"), Value::Array(_)));
     assert_eq!(admin.call("DBSIZE"), Value::Integer(56));
-    assert!(cluster.nodes[0].log().contains("name=loader): no memory is left for clients"));
     assert!(peak_memory(cluster.nodes[0].pid()) < 256 * MIB as u64);
 }
 
@@ -155,9 +154,9 @@ fn the_largest_client_of_all_net_roles_goes_first() {
 fn an_argument_that_cannot_fit_is_not_allocated() {
     let cluster = start(Layout::Folded, "--client-query-buffer-limit 1gb");
     let mut client = cluster.client(0);
-    client.send(b"*2\r\n$4\r\nECHO\r\n$300000000\r\nx").unwrap();
-    assert_eq!(client.read_to_end(), b"");
-    assert_eq!(cluster.nodes[0].info("evicted_clients").unwrap(), "1");
+    let refusal = client.call_argv(&[b"ECHO", &vec![b'x'; 300_000_000]]).text();
+    assert!(refusal.starts_with("OOM the request is too large"), "{refusal:.80}");
+    assert!(peak_anonymous_memory(cluster.nodes[0].pid()) < 100 * MIB as u64);
 }
 
 #[test]

@@ -11,6 +11,7 @@ mod eviction;
 mod full_store;
 mod node_audit;
 mod node_limit;
+mod oversized;
 mod pacing;
 mod reclaim;
 mod replication_pool;

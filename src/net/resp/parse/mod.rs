@@ -3,7 +3,8 @@
 //! Arguments are slices of the input; nothing is copied. An incomplete request is reparsed from its
 //! start when more bytes arrive. [`ParseState`] records the minimum length needed, so that a large
 //! value is not rescanned every time a piece of it arrives. A long request is scanned from where
-//! the last attempt stopped, and reparsed only once it is complete.
+//! the last attempt stopped, and reparsed only once it is complete. One that does not fit into
+//! memory is [skipped](skip).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -161,9 +162,26 @@ pub struct ParseState {
     /// Arguments that were received into separate buffers, with the input offsets at which they
     /// would start.
     long: Vec<(usize, Attachment)>,
+    /// What is left of an abandoned request: some bytes, and the number of arguments after them.
+    skipped: Option<(usize, i64)>,
 }
 
 impl ParseState {
+    /// Gives up the incomplete request at the start of the input, which must now go to [`skip`].
+    /// Returns false if that is an inline command or a part of a header, neither of which is large.
+    pub(crate) fn abandon(&mut self) -> bool {
+        let is_array = self.bytes_min > 0;
+        if is_array {
+            *self = Self { skipped: Some(self.rest), ..Self::default() };
+        }
+        is_array
+    }
+
+    #[inline]
+    pub(crate) fn is_skipping(&self) -> bool {
+        self.skipped.is_some()
+    }
+
     /// The input range that the partly received argument would occupy. It extends past the end of
     /// the input.
     pub(crate) fn cut(&self) -> Option<&Range<usize>> {
@@ -253,6 +271,33 @@ pub(crate) fn scan(
     }
 }
 
+/// Passes over an [abandoned](ParseState::abandon) request in [`Parsed::Empty`] pieces. Its last
+/// byte is a [`Parsed::Request`] until the caller resets `state`, so that the reply can wait.
+pub(crate) fn skip(
+    input: &[u8],
+    limits: &Limits,
+    state: &mut ParseState,
+) -> Result<Parsed, ProtocolError> {
+    let (bytes, arguments) = state.skipped.as_mut().expect("invariant: it has been abandoned");
+    if (*bytes, *arguments) == (1, 0) && !input.is_empty() {
+        return Ok(Parsed::Request { consumed: 1 });
+    }
+    let mut at = 0;
+    loop {
+        let taken = (*bytes - usize::from(*arguments == 0)).min(input.len() - at);
+        (*bytes, at) = (*bytes - taken, at + taken);
+        match (*bytes == 0).then(|| bulk_header(input, at, limits)) {
+            Some(Ok(Some((len, start)))) => {
+                (*bytes, *arguments, at) = (len + 2, *arguments - 1, start);
+            }
+            // The caller must first learn what has been consumed.
+            Some(Err(error)) if at == 0 => return Err(error),
+            _ => break,
+        }
+    }
+    Ok(if at == 0 { Parsed::Incomplete } else { Parsed::Empty { consumed: at } })
+}
+
 /// Unless it returns true, it resets `bytes_min`.
 #[inline(never)]
 fn is_still_incomplete(input: &[u8], limits: &Limits, state: &mut ParseState) -> bool {
@@ -297,25 +342,10 @@ fn parse_arguments(
     state: &mut ParseState,
     mut arguments: Option<&mut Arguments>,
 ) -> Result<Parsed, ProtocolError> {
-    let unauthenticated = limits.authentication == Authentication::Required;
     for done in 0..count {
-        match input.get(at) {
-            None => return Ok(incomplete(state, at, count - done)),
-            Some(b'$') => {}
-            Some(&other) => return Err(ProtocolError::ExpectedBulk(other)),
-        }
-        let (len, start) = match number_line(input, at + 1) {
-            Line::Number(len, next) => (len, next),
-            Line::Incomplete => return Ok(incomplete(state, at, count - done)),
-            Line::TooLong => return Err(ProtocolError::BulkLengthTooLong),
-            Line::NoNumber => return Err(ProtocolError::BulkLength),
+        let Some((len, start)) = bulk_header(input, at, limits)? else {
+            return Ok(incomplete(state, at, count - done));
         };
-        if len < 0 || len > limits.bulk_bytes_max {
-            return Err(ProtocolError::BulkLength);
-        }
-        if unauthenticated && len > UNAUTHENTICATED_BULK_BYTES_MAX {
-            return Err(ProtocolError::UnauthenticatedBulkLength);
-        }
         if !state.long.is_empty()
             && let Some((_, argument)) = state.long.iter().find(|(place, _)| *place == start)
         {
@@ -326,7 +356,7 @@ fn parse_arguments(
             at = start;
             continue;
         }
-        let end = start + len as usize;
+        let end = start + len;
         if input.len() < end + 2 {
             state.cut = Some(start..end);
             let parsed = incomplete(state, end + 2, count - done - 1);
@@ -340,6 +370,33 @@ fn parse_arguments(
         at = end + 2;
     }
     Ok(Parsed::Request { consumed: at })
+}
+
+/// The length and start of the argument whose header is at `at`, unless that is incomplete.
+#[inline(always)]
+fn bulk_header(
+    input: &[u8],
+    at: usize,
+    limits: &Limits,
+) -> Result<Option<(usize, usize)>, ProtocolError> {
+    match input.get(at) {
+        None => return Ok(None),
+        Some(b'$') => {}
+        Some(&other) => return Err(ProtocolError::ExpectedBulk(other)),
+    }
+    let (len, start) = match number_line(input, at + 1) {
+        Line::Number(len, next) => (len, next),
+        Line::Incomplete => return Ok(None),
+        Line::TooLong => return Err(ProtocolError::BulkLengthTooLong),
+        Line::NoNumber => return Err(ProtocolError::BulkLength),
+    };
+    if len < 0 || len > limits.bulk_bytes_max {
+        return Err(ProtocolError::BulkLength);
+    }
+    if limits.authentication == Authentication::Required && len > UNAUTHENTICATED_BULK_BYTES_MAX {
+        return Err(ProtocolError::UnauthenticatedBulkLength);
+    }
+    Ok(Some((len as usize, start)))
 }
 
 /// The shortest encoding of an argument: `$0` and two CRLFs.

@@ -207,3 +207,34 @@ fn a_scan_finds_the_end_of_a_request_however_it_is_cut() {
         assert_eq!(found.slices(&input).len(), 3);
     }
 }
+
+#[test]
+fn an_abandoned_request_is_skipped_to_its_end_however_it_is_cut() {
+    let request = b"*3\r\n$3\r\nDEL\r\n$0\r\n\r\n$12\r\n$1\r\nk\r\n*1\r\n-\r\n";
+    let input = [&request[..], b"*1\r\n"].concat();
+    for (first, step) in (1..request.len()).flat_map(|it| [1, 2, 7, 99].map(|step| (it, step))) {
+        let mut state = ParseState::default();
+        assert_eq!(scan(&input[..first], &limits(), &mut state), Ok(Parsed::Incomplete));
+        assert_eq!(state.abandon(), first >= b"*3\r\n".len());
+        let (mut at, mut end) = (0, first);
+        while state.is_skipping() {
+            match skip(&input[at..end], &limits(), &mut state).unwrap() {
+                Parsed::Incomplete => end = input.len().min(end + step),
+                Parsed::Empty { consumed } => at += consumed,
+                Parsed::Request { consumed } => {
+                    assert_eq!(at + consumed, request.len(), "{first}, then by {step}");
+                    state = ParseState::default();
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_skipped_request_must_still_be_well_formed() {
+    let (input, mut state) = (b"*2\r\n$1\r\nk\r\nFLUSHALL\r\n", ParseState::default());
+    assert_eq!(scan(&input[..6], &limits(), &mut state), Ok(Parsed::Incomplete));
+    assert!(state.abandon());
+    assert_eq!(skip(input, &limits(), &mut state), Ok(Parsed::Empty { consumed: 11 }));
+    assert_eq!(skip(&input[11..], &limits(), &mut state), Err(ProtocolError::ExpectedBulk(b'F')));
+}

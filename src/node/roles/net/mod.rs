@@ -538,7 +538,7 @@ impl NetRole {
         bytes < ADMITTED_BYTES_MIN || self.memory().admit(ring, client, bytes)
     }
 
-    /// Makes room for a complete request.
+    /// Makes room for a request, which can be refused.
     #[inline]
     fn admit_request(
         &mut self,

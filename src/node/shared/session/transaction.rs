@@ -62,6 +62,8 @@ pub(crate) struct Transaction {
     bytes_max: usize,
     /// A command was rejected while queuing, so EXEC fails.
     pub(crate) aborted: bool,
+    /// It was aborted for lack of memory, perhaps between two commands, so EXEC must say why.
+    pub(crate) is_oversized: bool,
     /// CLIENT NO-TOUCH applies to the transaction's reads.
     pub(crate) is_unnoticed: bool,
     /// The positions of the CONFIG SET commands that are queued as RAFT.SETTING, in order.
@@ -131,6 +133,7 @@ impl Transaction {
             local_bytes: 0,
             bytes_max: TRANSACTION_BYTES_MAX,
             aborted: false,
+            is_oversized: false,
             is_unnoticed: false,
             config_places: Vec::new(),
             first_database: database,
@@ -190,8 +193,16 @@ impl Transaction {
         Ok(())
     }
 
+    /// Makes EXEC fail. Its commands will never run, so it keeps none from now on.
+    pub(crate) fn abort(&mut self) {
+        (self.aborted, self.commands) = (true, Batch::default());
+    }
+
     /// Queues a command. Precondition: it has passed [`Self::check`].
     pub(crate) fn queue(&mut self, id: CommandId, argv: &[&[u8]]) -> Result<(), CommandError> {
+        if self.aborted {
+            return Ok(());
+        }
         // Each argument also needs a length field.
         let bytes = argv.iter().map(|argument| argument.len() + size_of::<u64>()).sum::<usize>();
         if self.bytes() + bytes > self.bytes_max {

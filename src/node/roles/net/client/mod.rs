@@ -1,5 +1,6 @@
 //! The client table, and the state of each connection in it.
 
+mod abandon;
 pub(super) mod arrival;
 pub(super) mod backlog;
 mod chain;
@@ -21,7 +22,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use crate::base::shared_bytes::SharedBytes;
 use crate::config::{OutputLimit, OutputLimits};
 use crate::engine::command::batch::Caller;
-use crate::net::resp::{Authentication, ParseState};
+use crate::net::resp::{Authentication, Limits, ParseState};
 use crate::net::ring::{Connection, Ring};
 use crate::node::memory::sockets::ReceiveBuffer;
 use crate::node::shared::session::Session;
@@ -334,11 +335,12 @@ impl Client {
     }
 
     #[inline]
-    pub(crate) fn authentication(&self) -> Authentication {
-        match self.session.authenticated {
+    pub(crate) fn request_limits(&self, env: &Env) -> Limits {
+        let authentication = match self.session.authenticated {
             true => Authentication::Done,
             false => Authentication::Required,
-        }
+        };
+        Limits::new(env.settings.proto_max_bulk_len, authentication)
     }
 
     /// Identifies the session in a log entry. The cluster must then be notified when it ends.
@@ -364,7 +366,7 @@ impl Client {
     /// Makes EXEC fail, because a command of the open transaction was rejected.
     pub(crate) fn abort_transaction(&mut self) {
         if let Some(transaction) = &mut self.session.transaction {
-            transaction.aborted = true;
+            transaction.abort();
         }
     }
 

@@ -35,6 +35,10 @@ impl PartialArgument {
         self.len
     }
 
+    pub(crate) fn received_crlf(&self) -> &'static [u8] {
+        &b"\r\n"[..CRLF_BYTES - self.crlf_left]
+    }
+
     /// Receives directly from the socket. Returns the number of bytes.
     pub(crate) fn receive_rest(&mut self, ring: &mut Ring, connection: Connection) -> usize {
         let missing = self.len - self.buffer.len();

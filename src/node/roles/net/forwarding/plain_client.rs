@@ -348,7 +348,7 @@ impl PlainClient {
         // The owner disconnects a session whose client does not read, and would do so again.
         let is_evicted =
             is_dropped && upstream.is_paused && context.ring.queued_bytes(context.connection) > 0;
-        // It also disconnects one whose request it has no memory for, so that gets one retry.
+        // It may also disconnect one for the size of its request, so that gets only one retry.
         if is_dropped && upstream.in_flight > 0 {
             self.waited_ms += context.timeout_ms(Kind::Read).div_ceil(2);
         }

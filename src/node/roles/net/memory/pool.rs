@@ -4,8 +4,9 @@
 //! changes. The sum is charged and checked whenever it has grown by [`STEP_BYTES`], and a large
 //! allocation is [admitted](ClientMemory::admit) first. Each check applies the remedies that the
 //! [rule](crate::node::memory::rule) calls for. Each net role publishes the size of its largest
-//! client, and leaves disconnecting to a role that has a larger one. If only small clients are
-//! left, new connections are treated as beyond `maxclients`.
+//! client, and leaves disconnecting to a role that has a larger one. A client that is still sending
+//! what takes its memory loses only that request. If only small clients are left, new connections
+//! are treated as beyond `maxclients`.
 //!
 //! CLIENT NO-EVICT exempts a client from `maxmemory-clients`, but not from the pool. The output of
 //! Redis replicas belongs to the replication pool.
@@ -200,7 +201,7 @@ impl ClientMemory<'_> {
         ring.is_live(client.connection)
     }
 
-    /// Like [`Self::admit`] for a complete request, which is refused instead of its client being
+    /// Like [`Self::admit`] for a request, which is refused instead of its client being
     /// disconnected. Only `maxmemory-clients` can still do that.
     #[cold]
     pub(crate) fn admit_request(
@@ -335,10 +336,11 @@ impl ClientMemory<'_> {
             let is_unbounded = client.request_bytes() + added > request_max
                 || client.reading == Reading::ToLimit
                 || client.queued_bytes(ring) - ring.queued_bytes(connection) > SMALL_CLIENT_BYTES;
-            let conduct = match conduct_of(ring, client, pool.paused_ms >= STALL_MS, env) {
-                _ if is_unbounded && usage.used + added > usage.ceiling() => Conduct::Stalled,
-                conduct => conduct,
-            };
+            let mut conduct = conduct_of(ring, client, pool.paused_ms >= STALL_MS, env);
+            let is_active = conduct != Conduct::Stalled;
+            if is_unbounded && usage.used + added > usage.ceiling() {
+                conduct = Conduct::Stalled;
+            }
             let waits = *client.hold() == Hold::Queued(Cause::Credit);
             let is_moving =
                 client.input_bytes() + client.request_bytes() + client.queued_bytes(ring) > 0
@@ -350,7 +352,15 @@ impl ClientMemory<'_> {
             slow += if conduct >= Conduct::Slow && bytes > FREE_BYTES { bytes } else { 0 };
             let transfer_ms = client.transfer_ms(env.now.monotonic_ms);
             let has_popped = client.has_unread_pops(ring);
-            holders.push(Holder { connection, size, bytes, conduct, transfer_ms, has_popped });
+            holders.push(Holder {
+                connection,
+                size,
+                bytes,
+                conduct,
+                is_active,
+                transfer_ms,
+                has_popped,
+            });
         }
         let popped = |least: Conduct, size: fn(&Ring, Connection) -> usize| {
             let holders = holders.iter().filter(|it| it.has_popped && it.conduct >= least);
@@ -409,7 +419,7 @@ impl ClientMemory<'_> {
                 && env.shared.ledger.excess(Pool::Clients) > 0;
             let can_wait = matches!(remedy, None | Some(Remedy::Slow));
             let Some(at) = victim.filter(|_| !(has_larger && can_wait)) else { return true };
-            let Holder { connection, size, .. } = holders.swap_remove(at);
+            let Holder { connection, size, bytes, is_active, .. } = holders.swap_remove(at);
             let asker = asking.take_if(|it| it.client.connection == connection);
             if remedy.is_some() && asker.as_ref().is_some_and(|it| it.is_refusable) {
                 return false;
@@ -428,7 +438,14 @@ impl ClientMemory<'_> {
                 until_ms: env.now.monotonic_ms + RELEASE_MS,
                 in_use_max: in_use + release_slack(env),
             });
-            disconnect(ring, client, size, &cause, env);
+            let is_request = remedy.is_some() && is_active && client.request_bytes() > bytes / 4;
+            if is_request {
+                client.abandon_request(env);
+            }
+            // A complete request cannot be abandoned.
+            if !is_request || client.size(ring) > size / 2 {
+                disconnect(ring, client, size, &cause, env);
+            }
             self.update_charge(ring);
             let freed = charged.saturating_sub(self.pool.charge.bytes());
             release.in_use = release.in_use.saturating_sub(freed);
@@ -451,6 +468,8 @@ struct Holder {
     /// The same without the values that keys have lent it.
     bytes: usize,
     conduct: Conduct,
+    /// It makes progress, even if that will not free its memory.
+    is_active: bool,
     transfer_ms: Millis,
     /// Its output may hold the only copy of some data.
     has_popped: bool,

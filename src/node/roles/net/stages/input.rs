@@ -75,7 +75,11 @@ impl NetRole {
             } else if client.session.transaction.is_none() {
                 return;
             }
-        } else if self.reserve_input(ring, client, bytes.len()) {
+        } else {
+            self.reserve_input(ring, client, bytes.len());
+            if !client.may_parse() {
+                return;
+            }
             client.input.extend_from_slice(bytes);
             self.parse_input(ring, client);
         }
@@ -106,7 +110,7 @@ impl NetRole {
         let Some(range) = client.parse.cut() else { return };
         if attachments::is_attached(range.len()) {
             let len = attachments::separable_len(client, &self.env);
-            if len.is_some_and(|len| self.admit_bytes(ring, client, len)) {
+            if len.is_some_and(|len| self.admit_input(ring, client, len)) {
                 attachments::separate(client);
             }
         } else if client.input.len() < range.end
@@ -122,14 +126,22 @@ impl NetRole {
         }
     }
 
-    /// Makes room for `bytes` more input. Returns false if the client was disconnected instead.
-    fn reserve_input(&mut self, ring: &mut Ring, client: &mut Client, bytes: usize) -> bool {
-        let (needed, capacity) = (client.input.len() + bytes, client.input.capacity());
-        let fits = needed <= capacity || self.admit_bytes(ring, client, needed);
-        if fits {
+    /// Makes room for `bytes` more input, if they are [admitted](Self::admit_input).
+    fn reserve_input(&mut self, ring: &mut Ring, client: &mut Client, bytes: usize) {
+        let needed = client.input.len() + bytes;
+        if needed > client.input.capacity() && self.admit_input(ring, client, needed) {
             client.input.reserve(bytes);
         }
-        fits
+    }
+
+    /// Whether the request that is arriving may allocate `bytes`. If not, it is abandoned.
+    #[inline]
+    fn admit_input(&mut self, ring: &mut Ring, client: &mut Client, bytes: usize) -> bool {
+        let is_admitted = self.admit_request(ring, client, bytes).is_ok();
+        if !is_admitted {
+            client.abandon_request(&self.env);
+        }
+        is_admitted
     }
 
     fn check_request_size(&self, ring: &mut Ring, client: &mut Client) {

@@ -14,9 +14,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use smallvec::SmallVec;
 
 use crate::base::shared_bytes::STORED_IN_PLACE_LEN_MIN;
+use crate::engine::base::error::CommandError;
 use crate::engine::command::{lookup, spec};
 use crate::level::Feature;
-use crate::net::resp::{Arguments, Limits, ParseState, Parsed, ProtocolError, parse, scan};
+use crate::net::resp::{Arguments, Limits, ParseState, Parsed, ProtocolError, parse, scan, skip};
 use crate::net::ring::{Connection, Ring};
 use crate::node::roles::net::NetRole;
 use crate::node::roles::net::client::verdict::{Halt, Request};
@@ -84,8 +85,11 @@ impl NetRole {
         input: &[u8],
         found: &mut Arguments,
     ) -> Result<Option<usize>, Reason> {
+        if client.parse.is_skipping() {
+            return self.skip_abandoned(ring, client, input);
+        }
         gate::check_client(client, &self.pass, &self.waits, &self.env)?;
-        let limits = Limits::new(self.env.settings.proto_max_bulk_len, client.authentication());
+        let limits = client.request_limits(&self.env);
         if input.len() >= ADMITTED_BYTES_MIN
             && let ControlFlow::Break(consumed) =
                 self.admit_references(ring, client, input, &limits)?
@@ -154,14 +158,43 @@ impl NetRole {
                 return Ok(ControlFlow::Break(Some(input.len())));
             }
         };
-        let Err(error) = self.admit_request(ring, client, bytes) else {
+        if self.admit_request(ring, client, bytes).is_ok() {
             return Ok(ControlFlow::Continue(()));
-        };
-        gate::advance_reply_mode(client)?;
-        self.reject(ring, client, &error.to_string());
-        client.parse.drop_long();
-        client.requests += 1;
+        }
+        self.reject_oversized(ring, client)?;
         Ok(ControlFlow::Break(Some(consumed)))
+    }
+
+    /// Like [`Self::parse_one`], for a request that has stopped fitting into memory as it arrived.
+    #[cold]
+    fn skip_abandoned(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        input: &[u8],
+    ) -> Result<Option<usize>, Reason> {
+        match skip(input, &client.request_limits(&self.env), &mut client.parse) {
+            Ok(Parsed::Incomplete) => Ok(None),
+            Ok(Parsed::Empty { consumed }) => Ok(Some(consumed)),
+            Ok(Parsed::Request { consumed }) => {
+                gate::check_client(client, &self.pass, &self.waits, &self.env)?;
+                self.reject_oversized(ring, client)?;
+                Ok(Some(consumed))
+            }
+            Err(error) => {
+                self.reject_malformed(ring, client, error);
+                Ok(Some(input.len()))
+            }
+        }
+    }
+
+    /// Answers a request without having parsed it.
+    fn reject_oversized(&mut self, ring: &mut Ring, client: &mut Client) -> Result<(), Reason> {
+        gate::advance_reply_mode(client)?;
+        self.reject(ring, client, &CommandError::RequestTooLarge.to_string());
+        client.parse = ParseState::default();
+        client.requests += 1;
+        Ok(())
     }
 
     #[cold]
@@ -183,7 +216,7 @@ impl NetRole {
         if !self.may_chain(client) {
             return;
         }
-        let limits = Limits::new(self.env.settings.proto_max_bulk_len, client.authentication());
+        let limits = client.request_limits(&self.env);
         let mut end = 0;
         // A full pass is submitted at once, which ends the chain.
         while client.chain.has_room() && client.last_write == self.pass.ticket() {

@@ -51,7 +51,7 @@ impl NetRole {
         let Request { id, argv, .. } = request;
         let Some(transaction) = &client.session.transaction else { return };
         let growth = transaction.commands.growth_bytes(argv);
-        self.admit_bytes(ring, client, growth);
+        let admitted = self.admit_request(ring, client, growth);
         // The queue uses memory, so Redis rejects any command here, even a read. For a plain
         // client, the shard that runs the transaction decides.
         let is_full = self.env.shared.apply.denies_growth.load(Ordering::Acquire)
@@ -62,8 +62,10 @@ impl NetRole {
         // A client that was disconnected has no transaction.
         let Some(transaction) = &mut client.session.transaction else { return };
         transaction.is_monitored |= is_monitored;
-        let queued =
-            if is_full { Err(CommandError::OutOfMemory) } else { transaction.queue(id, argv) };
+        let queued = match is_full {
+            true => Err(CommandError::OutOfMemory),
+            false => admitted.and_then(|()| transaction.queue(id, argv)),
+        };
         match queued {
             Ok(()) if transaction.bytes() > self.env.request_bytes_max() => {
                 read_ahead::disconnect(ring, client, &self.env);
@@ -164,7 +166,11 @@ impl NetRole {
             .filter(|it| !it.aborted)
             .map_or(0, |it| it.bytes() - it.commands.attached_bytes());
         let copies = if client.is_plain() { 2 } else { 1 };
-        if let Err(error) = self.admit_request(ring, client, copies * copied) {
+        let admitted = match queued.is_some_and(|it| it.is_oversized) {
+            true => Err(CommandError::RequestTooLarge),
+            false => self.admit_request(ring, client, copies * copied),
+        };
+        if let Err(error) = admitted {
             return self.refuse(ring, client, request, Refusal::Inadmissible(error));
         }
         let queued = client.session.transaction.take();
