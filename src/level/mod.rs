@@ -128,6 +128,8 @@ pub(crate) enum Feature {
     /// A script may start with a list move or the renewal of a lock while the store is full, and a
     /// transaction that starts by removing data may add as much as that frees.
     Draining,
+    /// Nodes tell each other how much room they have for the output to subscribers and workers.
+    OutputRoom,
 }
 
 /// The Redis version whose options and results a cluster has. Scripts can store it, so changing it

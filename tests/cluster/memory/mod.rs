@@ -14,6 +14,7 @@ mod node_limit;
 mod oversized;
 mod pacing;
 mod reclaim;
+mod remote_output;
 mod replication_pool;
 mod room;
 mod shared_usage;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use socket2::SockRef;
 
 use crate::client::{Client, Value, encode, encode_line};
-use crate::cluster::{Cluster, Layout, on_both_layouts};
+use crate::cluster::{Cluster, Layout, Node, on_both_layouts};
 use crate::memory::client_memory::{number, start};
 use crate::permit;
 use crate::process::{peak_anonymous_memory, raise_open_files};
@@ -27,8 +27,11 @@ const MB: usize = 1_000_000;
 /// A node that has about 30 MB for its clients.
 fn start_full(layout: Layout) -> Cluster {
     raise_open_files();
-    let cluster = start(layout, "");
-    cluster[0].wait_for_level();
+    fill(start(layout, ""))
+}
+
+pub(super) fn fill(cluster: Cluster) -> Cluster {
+    cluster.iter().for_each(Node::wait_for_level);
     let (mut client, value) = (cluster.client(0), vec![b'v'; MB]);
     for key in (0..).take_while(|_| peak_anonymous_memory(cluster[0].pid()) < 175 << 20) {
         assert_eq!(client.call_argv(&[b"SET", format!("{key}").as_bytes(), &value]), Value::ok());
@@ -37,7 +40,7 @@ fn start_full(layout: Layout) -> Cluster {
 }
 
 /// A client whose socket takes little output.
-fn connect(cluster: &Cluster, command: &str) -> Client {
+pub(super) fn connect(cluster: &Cluster, command: &str) -> Client {
     let mut client = cluster.client(0);
     SockRef::from(client.socket()).set_recv_buffer_size(64 << 10).unwrap();
     // It takes a series of small replies until a client is expected to get another.
@@ -46,7 +49,11 @@ fn connect(cluster: &Cluster, command: &str) -> Client {
 }
 
 /// Reads `expected`, at 160 kB/s for as long as `is_slow` says.
-fn expect(client: &Client, expected: &[u8], is_slow: impl Fn() -> bool) -> io::Result<()> {
+pub(super) fn expect(
+    client: &Client,
+    expected: &[u8],
+    is_slow: impl Fn() -> bool,
+) -> io::Result<()> {
     let mut buffer = [0; 16_000];
     for part in expected.chunks(buffer.len()) {
         client.socket().read_exact(&mut buffer[..part.len()])?;
@@ -59,7 +66,7 @@ fn expect(client: &Client, expected: &[u8], is_slow: impl Fn() -> bool) -> io::R
 }
 
 /// Checks the peak of the node's memory, and returns how many clients it has disconnected.
-fn evicted(cluster: &Cluster) -> usize {
+pub(super) fn evicted(cluster: &Cluster) -> usize {
     let peak = peak_anonymous_memory(cluster[0].pid()) >> 20;
     assert!(peak < 256, "{peak} MB: {}", cluster[0].log());
     cluster[0].number("evicted_clients")

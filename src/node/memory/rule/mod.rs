@@ -176,6 +176,11 @@ impl Usage {
         self.threshold.max((self.pools.shed_above() - 3 * self.pools.step()) as usize)
     }
 
+    /// The largest [`Demand::Write`] that is granted beside this backlog, unless any is.
+    pub(crate) fn output_room(&self, backlog: usize) -> Option<usize> {
+        (backlog > self.backlog_min()).then(|| self.ceiling().saturating_sub(self.used))
+    }
+
     /// Clients that hold less than this in all are not worth waiting for.
     #[inline]
     pub(crate) fn backlog_min(&self) -> usize {

@@ -1,8 +1,8 @@
 //! The last resort for replies that are larger than the net role's gate has expected.
 //!
 //! The gate holds a write while there is no memory for its likely reply, but only running it shows
-//! the real size. Many clients whose replies were small may all get large ones at once, or writes
-//! from other nodes may unblock them. Those writes are in the log, so the choice is between
+//! the real size. Many clients whose replies were small may all get large ones at once, or scripts
+//! may unblock them. Those writes are in the log, so the choice is between
 //! dropping their replies, exceeding the limit, and pausing.
 //!
 //! A pass is therefore answered in parts, and each part with replies that cannot be parked asks the

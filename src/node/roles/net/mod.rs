@@ -229,7 +229,10 @@ impl NetRole {
         if self.pool.is_check_due(&self.env) {
             self.memory().check(ring);
             self.sealing = Sealing::now(&self.env);
-            self.gate.output.update(ring, &self.clients, (&self.pass, &self.waits), &self.env);
+            let Self { gate, clients, pass, waits, env, .. } = self;
+            if let Some(room) = gate.output.update(ring, clients, (pass, waits), env) {
+                node_messages::broadcast(&NodeMessage::OutputRoom(room), pass, env);
+            }
         } else if self.pool.window.bytes().is_some() {
             // Clients or the apply role may be waiting for what has just been freed.
             self.memory().update_charge(ring);
@@ -465,6 +468,13 @@ impl NetRole {
             Some(NodeMessage::Monitored(lines)) => {
                 self.deliver_monitored(ring, &lines, |it| it.monitors_cluster);
             }
+            Some(NodeMessage::OutputRoom(room)) => {
+                if room.for_messages.is_some() && self.waits.has(Cause::Subscribers) {
+                    node_messages::send(&NodeMessage::PublishersHeld, &[from], pass, env);
+                }
+                self.gate.output.on_offer(from, room, env);
+            }
+            Some(NodeMessage::PublishersHeld) => self.gate.output.remote.on_publishers_held(env),
             Some(NodeMessage::Invalidate { .. } | NodeMessage::RedirectBroken(_)) => {}
             None => log::debug!("ignoring an unknown RAFT.SEND message from member {from}"),
         }

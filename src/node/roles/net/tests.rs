@@ -24,6 +24,7 @@ use super::upstream::protocol::Mode;
 
 use super::*;
 use crate::node::shared::identity::Identity;
+use crate::node::shared::mail::node_message::OutputRoom;
 
 pub(super) struct Fixture {
     pub(crate) role: NetRole,
@@ -452,6 +453,31 @@ fn unread_output_holds_only_the_writes_that_would_add_to_it() {
             assert_eq!(found, cause, "{replies}, {pushes}: {request:.50}");
         }
     }
+}
+
+#[test]
+fn another_nodes_room_holds_only_the_writes_that_would_fill_it_and_only_until_it_lapses() {
+    let mut fixture = Fixture::with_ledger(Settings::default(), Ledger::with_gauge(1 << 30, || 0));
+    let job = format!("RPUSH jobs {}\r\n", "j".repeat(5000));
+    let mut holds = |room: Option<OutputRoom>, elapsed_ms| {
+        let NetRole { gate, clients, pass, waits, env, .. } = &mut fixture.role;
+        room.inspect(|room| gate.output.on_offer(MemberId(2), *room, env));
+        env.now.monotonic_ms += elapsed_ms;
+        assert_eq!(gate.output.update(&fixture.ring, clients, (pass, waits), env), None);
+        for cause in [Cause::Subscribers, Cause::Workers] {
+            fixture.role.resume_queue(&mut fixture.ring, cause);
+        }
+        ["SET k v\r\nRPUSH jobs small\r\nLPOP jobs\r\n", "PUBLISH news x\r\n", &job]
+            .map(|it| cause_of_hold(&mut fixture, Expected::Small, it.as_bytes()).is_some())
+    };
+    let room = |for_messages, for_jobs| Some(OutputRoom { for_messages, for_jobs });
+    assert_eq!(holds(room(Some(2), Some(12_000)), 0), [false; 3]);
+    assert_eq!(holds(None, 0), [false, true, false]);
+    assert_eq!(holds(None, 0), [false, true, true]);
+    assert_eq!(holds(room(None, Some(0)), 0), [false, false, true]);
+    assert_eq!(holds(room(None, None), 0), [false; 3]);
+    assert_eq!(holds(room(Some(0), Some(0)), 999), [false, true, true]);
+    assert_eq!(holds(None, 1), [false; 3]);
 }
 
 #[test]

@@ -44,6 +44,26 @@ pub(crate) enum NodeMessage {
     RedirectBroken(Subscriber),
     /// Lines for MONITOR. Empty if lines were lost.
     Monitored(Vec<u8>),
+    /// Since [`Feature::OutputRoom`](crate::level::Feature::OutputRoom), like the next.
+    OutputRoom(OutputRoom),
+    /// The sender holds publishers, and has just been offered room by the receiver.
+    PublishersHeld,
+}
+
+/// The bytes of messages, and of large jobs, that a node can take beside those that its clients have
+/// yet to read. `None` is unlimited.
+#[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct OutputRoom {
+    pub(crate) for_messages: Option<u32>,
+    pub(crate) for_jobs: Option<u32>,
+}
+
+impl OutputRoom {
+    pub(crate) fn divided_by(self, count: usize) -> Self {
+        let [for_messages, for_jobs] =
+            [self.for_messages, self.for_jobs].map(|room| room.map(|it| it / count as u32));
+        Self { for_messages, for_jobs }
+    }
 }
 
 /// Identifies a survey among those of one node.

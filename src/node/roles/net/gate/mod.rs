@@ -10,6 +10,7 @@ mod outage;
 pub(super) mod output;
 pub(super) mod pause;
 mod publishers;
+mod remote_output;
 mod script_reads;
 mod sharding;
 mod throttle;

@@ -14,13 +14,15 @@
 //! 3. Clients whose replies have long been small, publishers, and producers of large jobs.
 //!
 //! They wait for as long as the readers make progress. If publishers wait for long, slow
-//! subscribers are disconnected.
+//! subscribers are disconnected. Publishers and producers wait for the readers on
+//! [other nodes](super::remote_output) too.
 
 use std::sync::atomic::Ordering::Relaxed;
 
 use rapidhash::v3::rapidhash_v3;
 
 use crate::engine::command::{Categories, CommandSpec, Forward, spec};
+use crate::level::Feature;
 use crate::net::ring::Ring;
 use crate::node::memory::rule::{Decision, Demand, SMALL_REPLY_BYTES, decide};
 use crate::node::roles::net::client::verdict::{Request, Verdict};
@@ -29,13 +31,19 @@ use crate::node::roles::net::client::write_replies::Expected;
 use crate::node::roles::net::client::{Client, Clients};
 use crate::node::roles::net::env::Env;
 use crate::node::roles::net::pass::Pass;
+use crate::node::shared::Shared;
+use crate::node::shared::mail::node_message::OutputRoom;
 use crate::node::shared::mail::{Queued, Segment};
+use crate::numbers::MemberId;
+
+use super::remote_output::RemoteOutput;
 
 pub(crate) const CAUSES: [Cause; 4] =
     [Cause::UnknownReply, Cause::Subscribers, Cause::Workers, Cause::LargeReply];
 
 /// Unread output is measured from this many steps below the ceiling, and while writes are held.
-const WATCHED_STEPS: usize = 4;
+/// Other nodes need that much notice.
+const WATCHED_STEPS: usize = 16;
 
 /// How many keys with large replies are remembered.
 const SOURCES: usize = 32;
@@ -51,6 +59,9 @@ pub(crate) struct Output {
     sources: [(u64, usize); SOURCES],
     /// What the first client of each queue needs, so that the `pool` applies its remedies.
     demands: [Option<Queued<()>>; CAUSES.len()],
+    /// The same for the publishers of other nodes.
+    remote_demand: Option<Queued<()>>,
+    pub(crate) remote: RemoteOutput,
 }
 
 impl Output {
@@ -69,8 +80,8 @@ impl Output {
         (pass, waits): (&Pass, &Waits),
         env: &Env,
     ) -> Verdict {
-        let effects = Effects::of(client, request, env).filter(|_| !is_exempt(client, env));
-        let Some(Effects { source, publishes, feeds }) = effects else { return Ok(()) };
+        let effects = Effects::of(client, request).filter(|_| !is_exempt(client, env));
+        let Some(Effects { source, message_bytes, job_bytes }) = effects else { return Ok(()) };
         let largest = self.sources.iter().map(|(_, bytes)| *bytes).max().unwrap_or(0);
         let guess = Expected::guess(largest.min(env.shared.ledger.pools().step() as usize));
         if let Some(source) = source {
@@ -83,23 +94,40 @@ impl Output {
                 (Expected::Small, _) => Expected::Small,
             };
         }
-        let lacks = |cause| !has_room(cause, client, pass, env);
+        let lacks = |cause| !self.has_room(cause, client, pass, env);
         let must_queue = |cause| waits.has_earlier(cause) || lacks(cause);
         let cause = match client.window.writes.expected {
-            _ if publishes && must_queue(Cause::Subscribers) => Cause::Subscribers,
-            _ if feeds && must_queue(Cause::Workers) => Cause::Workers,
-            _ if source.is_none() => return Ok(()),
-            Expected::Large(_) if must_queue(Cause::LargeReply) => Cause::LargeReply,
-            Expected::Guess(_) if must_queue(Cause::UnknownReply) => Cause::UnknownReply,
+            _ if message_bytes > 0 && must_queue(Cause::Subscribers) => Some(Cause::Subscribers),
+            _ if job_bytes > 0 && must_queue(Cause::Workers) => Some(Cause::Workers),
+            _ if source.is_none() => None,
+            Expected::Large(_) if must_queue(Cause::LargeReply) => Some(Cause::LargeReply),
+            Expected::Guess(_) if must_queue(Cause::UnknownReply) => Some(Cause::UnknownReply),
             Expected::Small if lacks(Cause::UnknownReply) => {
                 // Such clients may be what has filled the memory, and must not all resume at once.
                 client.window.writes.expected = guess;
-                Cause::UnknownReply
+                Some(Cause::UnknownReply)
             }
-            _ => return Ok(()),
+            _ => None,
+        };
+        let Some(cause) = cause else {
+            self.remote.spend(message_bytes, job_bytes);
+            return Ok(());
         };
         self.unchecked_bytes = 0;
         Err(cause.into())
+    }
+
+    /// Whether a client that is held for `cause` may resume.
+    pub(super) fn has_room(&self, cause: Cause, client: &Client, pass: &Pass, env: &Env) -> bool {
+        let in_flight = pass.expected_reply_bytes() * env.mailboxes.nets.len();
+        is_exempt(client, env)
+            || self.remote.has_room(cause)
+                && lacking(cause, client, (pass, in_flight), env).is_none()
+    }
+
+    pub(crate) fn on_offer(&mut self, from: MemberId, room: OutputRoom, env: &Env) {
+        self.remote.accept(from, room, env);
+        self.unchecked_bytes = 0;
     }
 
     /// Call this before sending the client the `len` bytes of a segment that answers writes.
@@ -132,18 +160,20 @@ impl Output {
     }
 
     /// The periodic check: measures the unread output, and reports what the held clients need.
+    /// Returns the room to offer the other nodes, if that is due.
     pub(crate) fn update(
         &mut self,
         ring: &Ring,
         clients: &Clients,
         (pass, waits): (&Pass, &Waits),
         env: &Env,
-    ) {
+    ) -> Option<OutputRoom> {
         let (usage, pressure) = (env.shared.ledger.usage(0, 0), &env.shared.net.pressure);
         let (step, nets) = (usage.pools.step() as usize, env.mailboxes.nets.len());
         let (unsent, holds) = (ring.unsent_bytes(), CAUSES.iter().any(|it| waits.has(*it)));
         let is_near = usage.used.saturating_add(WATCHED_STEPS * step) > usage.ceiling();
-        let (replies, pushes) = match (holds || is_near) && nets * unsent > usage.backlog_min() {
+        let is_measured = (holds || is_near) && nets * unsent > usage.backlog_min();
+        let (replies, pushes) = match is_measured {
             true => unread_bytes(ring, clients),
             false => (self.replies.as_ref().map_or(0, Queued::bytes).min(unsent), unsent),
         };
@@ -154,8 +184,10 @@ impl Output {
         }
         let unread = [&pressure.unread_reply_bytes, &pressure.unread_push_bytes];
         let unread = unread[0].load(Relaxed).max(unread[1].load(Relaxed));
-        self.unchecked_bytes =
-            if holds { 0 } else { usage.backlog_min().saturating_sub(unread) / nets };
+        self.unchecked_bytes = match self.remote.is_limited(env) || holds {
+            true => 0,
+            false => usage.backlog_min().saturating_sub(unread) / nets,
+        };
         self.demands = CAUSES.map(|cause| {
             let first = clients.get(waits.of(cause).front()?.connection)?;
             let total = match cause {
@@ -165,13 +197,12 @@ impl Output {
             // The writes in flight are answered whatever other clients do.
             Some(Queued::new((), lacking(cause, first, (pass, 0), env)?, total))
         });
+        let room = if is_measured && is_near { room(env) } else { OutputRoom::default() };
+        let is_full = room.for_messages.is_some_and(|bytes| (bytes as usize) < step);
+        self.remote_demand = (is_full && self.remote.is_awaited(env))
+            .then(|| Queued::new((), step, &pressure.paused_bytes));
+        self.remote.offer(room, env).filter(|_| env.shared.level().has(Feature::OutputRoom))
     }
-}
-
-/// Whether a client that is held for `cause` may resume.
-pub(super) fn has_room(cause: Cause, client: &Client, pass: &Pass, env: &Env) -> bool {
-    let in_flight = pass.expected_reply_bytes() * env.mailboxes.nets.len();
-    is_exempt(client, env) || lacking(cause, client, (pass, in_flight), env).is_none()
 }
 
 /// An outage and a stall have their own rules, and other output may drain only after the replies
@@ -192,8 +223,8 @@ fn lacking(
     (pass, in_flight): (&Pass, usize),
     env: &Env,
 ) -> Option<usize> {
-    let (usage, pressure) = (env.shared.ledger.usage(0, 0), &env.shared.net.pressure);
-    let (step, stuck) = (usage.pools.step() as usize, pressure.stuck_bytes.load(Relaxed));
+    let usage = env.shared.ledger.usage(0, 0);
+    let step = usage.pools.step() as usize;
     let (bytes, in_flight) = match (cause, client.window.writes.expected) {
         // Their output is about as large as their requests.
         (Cause::Subscribers | Cause::Workers, _) => (pass.unanswered_write_bytes() as usize, 0),
@@ -201,11 +232,7 @@ fn lacking(
         (_, Expected::Guess(bytes)) => (bytes + step / 2, in_flight),
         (_, Expected::Large(bytes)) => (bytes + 2 * step, in_flight),
     };
-    let unread = match cause {
-        Cause::Subscribers => pressure.unread_push_bytes.load(Relaxed),
-        _ => pressure.unread_reply_bytes.load(Relaxed).saturating_sub(stuck),
-    };
-    let backlog = unread.min(pressure.output_bytes()) + in_flight;
+    let backlog = backlog(cause, env) + in_flight;
     // The node may be unable to take this memory back, and a queue grows while its workers are
     // held. So they leave as much free as they take, half of which new clients may use. Small
     // replies only leave room for a surprise.
@@ -217,6 +244,35 @@ fn lacking(
     };
     let demand = Demand::Write { bytes: bytes + in_flight + kept_free, backlog };
     (decide(&usage, demand) == Decision::Wait).then_some(bytes.max(1))
+}
+
+/// What [`lacking`] would still let publishers and producers add.
+fn room(env: &Env) -> OutputRoom {
+    let usage = env.shared.ledger.usage(0, 0);
+    let [messages, jobs] = [Cause::Subscribers, Cause::Workers].map(|it| backlog(it, env));
+    // A job takes its size, and as much must then stay free.
+    let for_jobs = usage.output_room(jobs).map(|it| it.saturating_sub(jobs) / 2);
+    let [for_messages, for_jobs] = [usage.output_room(messages), for_jobs]
+        .map(|room| room.map(|it| it.try_into().unwrap_or(u32::MAX)));
+    OutputRoom { for_messages, for_jobs }
+}
+
+/// The unread output for which a client that is held for `cause` waits.
+fn backlog(cause: Cause, env: &Env) -> usize {
+    let Shared { net, clients, .. } = &*env.shared;
+    let may_block = clients.counters.blocked.load(Relaxed) + net.remote_sessions.load(Relaxed) > 0;
+    let [pushes, replies, stuck] = [
+        &net.pressure.unread_push_bytes,
+        &net.pressure.unread_reply_bytes,
+        &net.pressure.stuck_bytes,
+    ]
+    .map(|it| it.load(Relaxed));
+    let unread = match cause {
+        Cause::Subscribers => pushes,
+        Cause::Workers if !may_block => 0,
+        _ => replies.saturating_sub(stuck),
+    };
+    unread.min(net.pressure.output_bytes())
 }
 
 /// The unread replies to writes, and the unread push messages.
@@ -241,14 +297,14 @@ fn unread_bytes(ring: &Ring, clients: &Clients) -> (usize, usize) {
 struct Effects {
     /// If it returns data, the hash of the first key that it takes that from.
     source: Option<u64>,
-    publishes: bool,
-    /// It may hand large elements to blocked clients.
-    feeds: bool,
+    /// Its size if it publishes, and if it may hand large elements to blocked clients.
+    message_bytes: usize,
+    job_bytes: usize,
 }
 
 impl Effects {
     /// `None` if the request does not enter the log now.
-    fn of(client: &Client, request: Request<'_>, env: &Env) -> Option<Self> {
+    fn of(client: &Client, request: Request<'_>) -> Option<Self> {
         const QUEUES: Categories =
             Categories::LIST.union(Categories::SORTEDSET).union(Categories::STREAM);
         let (Request { spec: own, argv, .. }, mut effects) = (request, Self::default());
@@ -256,13 +312,12 @@ impl Effects {
             if it.gives_data() {
                 effects.source.get_or_insert_with(|| source_of(it, arguments));
             }
-            effects.publishes |= it.forward == Forward::Message;
-            effects.feeds |= bytes > SMALL_REPLY_BYTES
-                && it.is_write()
-                && it.categories().intersects(QUEUES)
-                && env.shared.clients.counters.blocked.load(Relaxed)
-                    + env.shared.net.remote_sessions.load(Relaxed)
-                    > 0;
+            if it.forward == Forward::Message {
+                effects.message_bytes = bytes;
+            }
+            if bytes > SMALL_REPLY_BYTES && it.is_write() && it.categories().intersects(QUEUES) {
+                effects.job_bytes = bytes;
+            }
         };
         match &client.session.transaction {
             None if own.may_block(argv) => {

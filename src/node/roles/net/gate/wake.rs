@@ -7,7 +7,7 @@ use crate::node::roles::net::forwarding::Forwarding;
 use crate::node::roles::net::pass::Pass;
 use crate::node::shared::status::long_script::Stall;
 
-use super::{Gate, output};
+use super::Gate;
 
 /// The parts of the role on which the end of a wait depends.
 pub(crate) struct Wake<'a> {
@@ -42,7 +42,7 @@ impl Wake<'_> {
             Cause::UnknownReply | Cause::LargeReply | Cause::Subscribers | Cause::Workers => {
                 clients
                     .get(first.connection)
-                    .is_none_or(|it| output::has_room(cause, it, pass, env))
+                    .is_none_or(|it| gate.output.has_room(cause, it, pass, env))
             }
             Cause::Room | Cause::RoomTurn => gate.room.is_due(cause, env),
             // `memory::grants` chooses among these.

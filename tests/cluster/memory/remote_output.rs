@@ -1,0 +1,88 @@
+//! Producers and publishers wait for slow readers on other nodes, whose other clients do not.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::thread;
+
+use super::slow_output::{connect, evicted, expect, fill};
+use crate::client::{Client, Value, encode};
+use crate::cluster::{Cluster, Layout, on_both_layouts};
+use crate::permit;
+use crate::wait::{self, LONG};
+
+on_both_layouts!(
+    a_producer_waits_for_the_workers_of_another_node,
+    a_publisher_waits_for_the_subscribers_of_another_node_until_they_are_disconnected,
+);
+
+const READERS: usize = 100;
+
+fn start(layout: Layout) -> Cluster {
+    fill(Cluster::start_with(layout, "--memory-limit 256mb"))
+}
+
+/// Sends each of the `requests` to the second node, and counts the replies.
+fn produce(cluster: &Cluster, requests: impl Iterator<Item = Vec<u8>>, done: &AtomicUsize) {
+    let mut client = cluster.client(1);
+    for request in requests {
+        client.send(&request).unwrap();
+        assert!(matches!(client.receive().unwrap(), Value::Integer(_)));
+        done.fetch_add(1, Relaxed);
+    }
+}
+
+/// Waits until a series of requests has passed the producer, late in its work. They could not if
+/// their node paused for the producer's output.
+fn overtake(bystander: &mut Client, done: &AtomicUsize, total: usize) {
+    wait::until_true("a held producer", LONG, || {
+        let before = done.load(Relaxed);
+        assert!(before < total, "the producer was not held");
+        (0..10).for_each(|_| assert_eq!(bystander.call("SET k v"), Value::ok()));
+        before > total / 5 && done.load(Relaxed) == before
+    });
+}
+
+fn a_producer_waits_for_the_workers_of_another_node(layout: Layout) {
+    let _permit = permit::whole_machine();
+    let (cluster, job) = (start(layout), vec![b'j'; 1_000_000]);
+    let mut workers = [(); READERS].map(|()| connect(&cluster, "PING"));
+    workers.iter_mut().for_each(|it| it.send_command("BLPOP jobs 0"));
+    cluster[0].wait_for("blocked_clients", &READERS.to_string());
+    let (reply, done, slow) = (&encode(&[b"jobs", &job]), AtomicUsize::new(0), Arc::new(()));
+    thread::scope(|scope| {
+        for worker in workers {
+            let slow = Arc::downgrade(&slow);
+            scope.spawn(move || expect(&worker, reply, || slow.strong_count() > 0).unwrap());
+        }
+        let requests = (0..READERS).map(|_| encode(&[b"RPUSH", b"jobs", &job]));
+        scope.spawn(|| produce(&cluster, requests, &done));
+        overtake(&mut cluster.client(0), &done, READERS);
+        drop(slow);
+    });
+    assert_eq!(evicted(&cluster), 0);
+}
+
+fn a_publisher_waits_for_the_subscribers_of_another_node_until_they_are_disconnected(
+    layout: Layout,
+) {
+    const SUBSCRIBERS: usize = 20;
+    const MESSAGES: usize = 30 * SUBSCRIBERS;
+    let _permit = permit::whole_machine();
+    let (cluster, payload) = (start(layout), &vec![b'p'; 200_000]);
+    let (done, slow) = (AtomicUsize::new(0), Arc::new(()));
+    let message = |name: &[u8], at: usize| encode(&[name, at.to_string().as_bytes(), payload]);
+    thread::scope(|scope| {
+        for at in 0..SUBSCRIBERS {
+            let (client, slow) =
+                (connect(&cluster, &format!("SUBSCRIBE {at}")), Arc::downgrade(&slow));
+            let messages = message(b"message", at).repeat(MESSAGES / SUBSCRIBERS);
+            scope.spawn(move || expect(&client, &messages, || slow.strong_count() > 0));
+        }
+        let requests = (0..MESSAGES).map(|at| message(b"PUBLISH", at % SUBSCRIBERS));
+        let publisher = scope.spawn(|| produce(&cluster, requests, &done));
+        overtake(&mut cluster.client(0), &done, MESSAGES);
+        publisher.join().unwrap();
+        drop(slow);
+    });
+    assert!((1..SUBSCRIBERS).contains(&evicted(&cluster)));
+}
