@@ -15,8 +15,8 @@
 //! the attachment's own buffer, unless its head arrives in two parts.
 //!
 //! A member keeps unreferenced attachments for [`ATTACHMENT_KEPT_MS`] after their sender's last
-//! piece, up to [`ATTACHMENTS_KEPT_BYTES`] in total if it has the memory. After that, an attachment
-//! is available only while the log, a value or a reply holds it.
+//! piece, up to [`ATTACHMENTS_KEPT_BYTES`] in total if it has the memory and no entry needs that.
+//! After that, an attachment is available only while the log, a value or a reply holds it.
 
 use std::cell::Cell;
 use std::collections::{HashMap, VecDeque};
@@ -235,16 +235,12 @@ impl AttachmentStore {
         });
     }
 
-    /// Makes room for `len` more bytes by releasing referenced attachments first, then the oldest.
-    fn make_room(&mut self, len: usize) {
+    /// Releases the referenced attachments, and then the oldest until at most `bytes` are left.
+    fn shrink_to(&mut self, bytes: usize) {
         self.release_referenced();
-        loop {
-            if self.unreferenced_bytes() + len <= self.bytes_max() {
-                return;
-            }
+        while self.unreferenced_bytes() > bytes {
             match self.newest.pop_front().and_then(|id| self.known.get_mut(&id)) {
                 Some(oldest) => oldest.kept = None,
-                None if self.arriving.is_empty() => return,
                 None => drop(self.arriving.remove(0)),
             }
         }
@@ -263,6 +259,11 @@ impl Links {
         let kept = self.store.unreferenced_bytes().saturating_add(room);
         self.store.affordable_bytes = Some(kept.max(floor));
         self.store.queued_bytes_max = Some(room.clamp(1, ATTACHMENTS_KEPT_BYTES));
+    }
+
+    /// Discards attachments that wait for their entry, until at most `bytes` are left.
+    pub(crate) fn shed_attachments(&mut self, bytes: usize) {
+        self.store.shrink_to(bytes);
     }
 
     /// Pre-replicates attachments to all connected members. [`LinkEvent::HandedOut`] follows once
@@ -515,7 +516,7 @@ impl Links {
         let (from, over) = (peer.id, peer.consensus.open());
         if at == 0 {
             store.arriving.retain(|it| (it.id, it.from) != (id, from));
-            store.make_room(len);
+            store.shrink_to(store.bytes_max().saturating_sub(len));
             // The kernel allocates the buffer's pages only as they are written.
             let buffer = AlignedVec::with_capacity(len);
             store.arriving.push(Arriving { id, from, over, buffer, len });

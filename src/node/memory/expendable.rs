@@ -9,6 +9,7 @@
 //!    until memory is almost exhausted, so that a full node still has a log and compiled scripts.
 //!    - Clients: spare buffers, as the first remedy of the rule.
 //!    - Replication: more and more of the log, and at last the snapshot of a configured interval.
+//!      While an entry waits for memory, also the attachments of writes that are not in the log.
 //!    - Scratch: compiled scripts and other caches.
 //!
 //! Freed memory is returned to the system first, in case that is enough. [`Ledger::make_room`]

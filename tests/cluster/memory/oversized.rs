@@ -1,21 +1,25 @@
-//! A request that does not fit into its node gets an error, and its client stays connected.
+//! A request that does not fit into its node gets an error, and harms neither its client nor others.
 
 use super::budgets::wait_for_ceiling;
 use crate::client::{Value, encode};
 use crate::cluster::{Cluster, Layout};
 use crate::permit;
-use crate::process::peak_anonymous_memory;
+use crate::process::{anonymous_memory, peak_anonymous_memory};
 use crate::wait::{self, LONG};
 
 const MB: u64 = 1 << 20;
 
 /// Three nodes of 256 MiB, with as much data as a store can hold. The second has applied all of it.
 fn full_store(layout: Layout) -> Cluster {
+    store(layout, 185)
+}
+
+fn store(layout: Layout, mebibytes: usize) -> Cluster {
     let options = "--memory-limit 256mb --client-query-buffer-limit 1gb";
     let cluster = Cluster::start_with(layout, options);
     wait_for_ceiling(&cluster, 256);
     let mut client = cluster.client(1);
-    for batch in 0..185 {
+    for batch in 0..mebibytes {
         let fill = Vec::from_iter((0..52).map(|it| format!("SETRANGE {batch}:{it} 20000 x")));
         // Memory can be short for a moment before the store is full.
         wait::until_true("room for the data", LONG, || {
@@ -92,4 +96,26 @@ fn a_request_that_stops_fitting_as_it_arrives_is_skipped() {
         cluster.check_alive();
         assert!(peak_anonymous_memory(cluster[1].pid()) < 256 * MB);
     }
+}
+
+#[test]
+fn the_arguments_of_a_lost_write_make_way_for_the_next() {
+    let _permit = permit::whole_machine();
+    let (mut cluster, value) = (store(Layout::Split, 110), vec![b'v'; 85_000_000]);
+    let leader = cluster.leader();
+    let (origin, late, pid) = ((leader + 1) % 3, (leader + 2) % 3, cluster[leader].pid());
+    let (mut client, before) = (cluster.client(origin), anonymous_memory(pid));
+    // The origin waits for this member before it proposes the write.
+    cluster[late].pause();
+    client.send(&encode(&[b"SET", b"lost", &value])).unwrap();
+    wait::until_true("the arguments", LONG, || anonymous_memory(pid) > before + 60 * MB);
+    cluster.nodes[origin].kill();
+    cluster[late].resume();
+    let mut next = cluster.client(leader);
+    wait::until_true("one of the writes", LONG, || {
+        next.call("SETRANGE next 75000000 x");
+        // On a busy machine, the first may have entered the log after all.
+        next.call("EXISTS lost next") == Value::Integer(1)
+    });
+    assert!(peak_anonymous_memory(pid) < 256 * MB);
 }

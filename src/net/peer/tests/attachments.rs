@@ -177,6 +177,21 @@ fn unreferenced_attachments_are_dropped() {
 }
 
 #[test]
+fn a_shed_attachment_is_sent_again_for_its_message() {
+    let (mut pair, long) = (Pair::up(), attachment(5, 1 << 20));
+    pair.hand_out(&long);
+    pair.run(Pair::is_pre_replicated);
+    for (bytes, is_kept) in [(1 << 20, true), (1 << 19, false)] {
+        pair.acceptor.shed_attachments(bytes);
+        assert_eq!(pair.acceptor.store.keeps(long.id), is_kept);
+    }
+    pair.dialler.send(&mut pair.ring, naming(&long));
+    pair.run(|pair| !pair.dialler.peers[0].attachments.has(long.id));
+    pair.dialler.send(&mut pair.ring, naming(&long));
+    pair.run(|pair| pair.attached() == [long.clone()]);
+}
+
+#[test]
 fn a_referenced_attachment_is_freed_with_its_message() {
     let mut pair = Pair::up();
     let long = attachment(5, 1 << 20);

@@ -33,8 +33,7 @@ pub enum Authentication {
     Required,
 }
 
-/// The hard limit on arguments per request. Redis also uses 1024 * 1024, regardless of its
-/// settings.
+/// The hard limit on arguments per request, which Redis had too before version 7.
 const ARGUMENTS_MAX: i64 = 1024 * 1024;
 
 /// Limits of a request before the client has authenticated.

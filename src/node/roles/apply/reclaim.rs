@@ -188,6 +188,7 @@ impl Reclaimer {
 /// `target` bytes.
 fn wait_for_pools(core: &mut Overseer, target: u64) -> bool {
     let start = Instant::now();
+    core.shared.apply.waits_for_pools.store(true, Relaxed);
     let is_reached = work_until(core, target, |core| {
         core.shared.raft.memory_returns.fetch_add(1, Relaxed);
         core.shared.net.pressure.is_urgent.store(has_passed(start, RELEASE_MS), Relaxed);
@@ -196,6 +197,7 @@ fn wait_for_pools(core: &mut Overseer, target: u64) -> bool {
             && !has_passed(start, 2 * RELEASE_MS)
     });
     core.shared.net.pressure.is_urgent.store(false, Relaxed);
+    core.shared.apply.waits_for_pools.store(false, Relaxed);
     is_reached
 }
 

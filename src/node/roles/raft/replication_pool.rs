@@ -67,6 +67,10 @@ impl ReplicationPool {
     pub(crate) fn tick(&mut self, ring: &Ring, member: &mut MemberState, shared: &Shared) {
         let MemberState { raft, links, outgoing, .. } = member;
         let (ledger, pools) = (&shared.ledger, shared.ledger.pools());
+        // No budget leaves room for the arguments of later writes, which may never even come.
+        if shared.apply.waits_for_pools.load(Relaxed) {
+            links.shed_attachments(pools.size(Replication) as usize);
+        }
         // A link's queue shares its entries with the log until they are compacted.
         self.other_bytes = links.longest_queue_bytes(ring).saturating_sub(raft.log_bytes())
             + links.attachment_bytes()

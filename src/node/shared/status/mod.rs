@@ -175,6 +175,8 @@ pub(crate) struct ApplyStatus {
     pub(crate) is_any_voter_leaking: AtomicBool,
     /// The node takes only reads and deletions, for lack of memory.
     pub(crate) only_deletes: AtomicBool,
+    /// The running entry needs memory that other pools have borrowed.
+    pub(crate) waits_for_pools: AtomicBool,
     /// The node has stopped applying entries for lack of memory.
     pub(crate) waits_for_memory: AtomicBool,
     /// The cluster-wide settings are initialised, so a leader does not propose its own.
@@ -235,6 +237,7 @@ impl Default for ApplyStatus {
             is_any_voter_short: AtomicBool::new(false),
             is_any_voter_leaking: AtomicBool::new(false),
             only_deletes: AtomicBool::new(false),
+            waits_for_pools: AtomicBool::new(false),
             waits_for_memory: AtomicBool::new(false),
             has_cluster_settings: AtomicBool::new(false),
             level: AtomicU32::new(Level::LOWEST.to_hello()),

@@ -334,6 +334,7 @@ impl ClientMemory<'_> {
             let bytes = client.size_without_output() + ring.allocated_bytes(connection) + added;
             // Messages that wait for a reply cannot drain.
             let is_unbounded = client.request_bytes() + added > request_max
+                && *client.hold() != Hold::PreReplication
                 || client.reading == Reading::ToLimit
                 || client.queued_bytes(ring) - ring.queued_bytes(connection) > SMALL_CLIENT_BYTES;
             let mut conduct = conduct_of(ring, client, pool.paused_ms >= STALL_MS, env);
