@@ -206,6 +206,16 @@ fn a_transaction_that_blocks_the_links_crosses_each_once_and_causes_no_election(
     assert!(carried.load(Relaxed) < 6 * BYTES, "{carried:?}");
 }
 
+#[test]
+fn a_value_that_is_larger_than_the_cache_costs_no_keys() {
+    let _permit = permit::heavy();
+    let (cluster, bound) = full_cache(1, Layout::Folded, "--client-query-buffer-limit 1gb", 10_000);
+    let mut client = cluster.client(0);
+    let refusal = client.call_argv(&[b"SET", b"huge", &vec![b'v'; 300 * MB]]).text();
+    assert!(refusal.starts_with("OOM the request is too large"), "{refusal}");
+    assert!(client.number::<usize>("used_memory") > bound / 10 * 9);
+}
+
 fn a_low_maxmemory_costs_only_the_keys_that_must_go(layout: Layout) {
     let _permit = permit::heavy();
     let (cluster, bound) = full_cache(1, layout, "--maxmemory 60mb", 20_000);

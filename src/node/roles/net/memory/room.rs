@@ -293,12 +293,13 @@ fn can_propose(env: &Env) -> bool {
         && !env.shared.jobs.long_script.is_refusing()
 }
 
-/// Nothing is evicted for a request that is going to be cut off.
+/// Nothing is evicted for a request that is going to be cut off, or is larger than the cache.
 #[inline]
 fn is_large(client: &Client, env: &Env) -> bool {
     env.shared.apply.room.large_bytes().is_some_and(|large| {
         let bytes = held_bytes(client) + client.missing_bytes();
-        bytes >= large && bytes <= env.request_bytes_max()
+        let cache_bytes = env.shared.apply.planned_bound.load(Relaxed);
+        bytes >= large && bytes <= env.request_bytes_max().min(cache_bytes)
     })
 }
 
