@@ -6,7 +6,7 @@
 //! A write first gets all the memory that the voters have free. If that is too little in a cache,
 //! every node evicts the same keys, and defragments. A command that has said how much it lacks gets
 //! that much. Otherwise the memory doubles, up to half the size of the cache. A store has nothing
-//! to evict, and its data may grow no further than in the first run.
+//! to evict, and the limit on its data stays as it is.
 
 mod cleanup;
 
@@ -262,6 +262,7 @@ impl Context<'_> {
     /// Whether a request that exceeds its budget may run again.
     pub(in crate::engine) fn retries_writes(&self) -> bool {
         self.level.has(Feature::Retries)
+            && self.keyspace.pools().is_some()
             && !self.keyspace.are_reads_local()
             && !self.keyspace.ceiling().is_any_voter_leaking()
     }
