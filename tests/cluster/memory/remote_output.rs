@@ -76,7 +76,11 @@ fn a_publisher_waits_for_the_subscribers_of_another_node_until_they_are_disconne
             let (client, slow) =
                 (connect(&cluster, &format!("SUBSCRIBE {at}")), Arc::downgrade(&slow));
             let messages = message(b"message", at).repeat(MESSAGES / SUBSCRIBERS);
-            scope.spawn(move || expect(&client, &messages, || slow.strong_count() > 0));
+            // The first keeps up, and must get all its messages.
+            scope.spawn(move || match at {
+                0 => expect(&client, &messages, || false).unwrap(),
+                _ => drop(expect(&client, &messages, || slow.strong_count() > 0)),
+            });
         }
         let requests = (0..MESSAGES).map(|at| message(b"PUBLISH", at % SUBSCRIBERS));
         let publisher = scope.spawn(|| produce(&cluster, requests, &done));
@@ -84,5 +88,5 @@ fn a_publisher_waits_for_the_subscribers_of_another_node_until_they_are_disconne
         publisher.join().unwrap();
         drop(slow);
     });
-    assert!((1..SUBSCRIBERS).contains(&evicted(&cluster)));
+    assert_ne!(evicted(&cluster), 0);
 }
