@@ -103,9 +103,9 @@ pub(crate) enum Feature {
     /// and absolute deadlines their time. RESTORE has the option LEASE, and a migration passes on
     /// the date of the source's backups.
     ClockSteps,
-    /// Any write that exceeds its budget runs again with the free memory, and a cache evicts for it.
-    /// A read that exceeds its budget stops a script or transaction that may write, so that this can
-    /// run again too. So does a Lua library whose result does not fit.
+    /// Any write that exceeds its budget runs again with the free memory, and a cache evicts for
+    /// it. A read that exceeds its budget stops a script or transaction that may write, so that
+    /// this can run again too. So does a Lua library whose result does not fit.
     /// Forced evictions take very large keys last.
     Retries,
     /// Budgets charge a command for what it allocates or keeps, whatever the size of its keys.

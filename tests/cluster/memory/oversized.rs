@@ -1,4 +1,4 @@
-//! A request that does not fit into its node gets an error, and harms neither its client nor others.
+//! A request that does not fit into its node gets an error, and harms no client or node.
 
 use super::budgets::wait_for_ceiling;
 use crate::client::{Value, encode};

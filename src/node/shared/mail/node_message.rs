@@ -50,8 +50,8 @@ pub(crate) enum NodeMessage {
     PublishersHeld,
 }
 
-/// The bytes of messages, and of large jobs, that a node can take beside those that its clients have
-/// yet to read. `None` is unlimited.
+/// The bytes of messages, and of large jobs, that a node can take beside those that its clients
+/// have yet to read. `None` is unlimited.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct OutputRoom {
     pub(crate) for_messages: Option<u32>,

@@ -2,7 +2,7 @@
 //!
 //! While a node has little memory beside the unread output of its subscribers or workers, it keeps
 //! *offering* the others the room that is left. Each offer replaces the last. The others may use
-//! half of it together, since the requests that the last one has let through may still be in flight.
+//! half of it together, since the requests under the last one may still be in flight.
 //! An offer lapses unless it is renewed, so a lost node holds nobody.
 
 use crate::node::memory::rule::timers::{SLOW_MS, SURVEY_MS};
