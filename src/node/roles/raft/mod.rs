@@ -563,6 +563,10 @@ impl RaftRole {
         let addresses = configuration.members.iter().map(|member| member.client_address.clone());
         self.shared.jobs.importing.set_members(addresses.collect());
         self.shared.clients.sentinels.set_members(&configuration.members);
+        // A node that starts to serve now must not wait for a tick to know the others.
+        let (election_ms, others) =
+            (self.settings.raft.election_timeout_ms, &self.shared.clients.other_members);
+        reporting::publish_other_members(&member.raft, &member.links, election_ms, others);
         let id = member.links.identity().member;
         self.awaits_second_voter &= configuration.voters.len() == 1;
         if self.shared.jobs.importing.is_loading() || self.awaits_second_voter {
