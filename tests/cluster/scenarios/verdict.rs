@@ -24,10 +24,12 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// Excuses a disconnect if new data may have needed the client's memory.
+    /// Excuses a disconnect, or the refusal of an upload, if new data may have needed the client's
+    /// memory.
     pub fn displaced_if(self, is_flooded: bool) -> Self {
+        const SIGNS: [&str; 2] = ["has dropped the connection", "OOM the request is too large"];
         match self {
-            Self::Deviation(text) if is_flooded && text.contains("has dropped the connection") => {
+            Self::Deviation(text) if is_flooded && SIGNS.iter().any(|it| text.contains(it)) => {
                 Self::Exception(SLOW_CROWD, text)
             }
             other => other,
