@@ -3,7 +3,7 @@
 long_steps=(
     older-binaries older-releases mutants controls rare-apps large-dataset full-store
     lint-docs api memcheck-ring memcheck-scripts long-simulation rear-guard-simulation
-    large-shard-models cgroup-v2 eight-cpus arm64 kubernetes
+    large-shard-models cgroup-v2 cgroup-v2-scenarios eight-cpus arm64 kubernetes
     fresh-{simulations,properties,histories,hostile,overload,everyday,differential,scenarios}
 )
 
@@ -14,8 +14,9 @@ long_tier() {
     when_idle long_computations
     fresh histories hostile everyday differential scenarios
     step kubernetes tests/deploy/run kubernetes
-    step cgroup-v2 in_guest 1 cgroup_v2::
-    step eight-cpus in_guest 8 eight_cpus::
+    step cgroup-v2 in_guest 1 machines cgroup_v2::
+    step cgroup-v2-scenarios scenarios_in_guest
+    step eight-cpus in_guest 8 machines eight_cpus::
     step arm64 on_arm64
     clusters controls controls::patched::
     step rare-apps run_tests apps "${rare_apps[@]}"
@@ -55,11 +56,20 @@ fresh() {
 
 memcheck() { install valgrind && with_program mayfly tests/memcheck "$1"; }
 
-# Runs the tests that match the filter $2 on an emulated machine with $1 CPUs.
+# Runs the tests of the target $2 that match the filter $3 on an emulated machine with $1 CPUs.
 in_guest() {
     local program
-    install guest && program=$(built machines executable) && has_test "$program" "$2" &&
-        tests/machines/guest --cpus "$1" "$program" --test-threads=1 "$2"
+    install guest && program=$(built "$2" executable) && has_test "$program" "$3" &&
+        tests/machines/guest --cpus "$1" "$program" --test-threads=1 "$3"
+}
+
+# The events that need the most memory. Each scenario boots a machine, which has a time limit.
+scenarios_in_guest() {
+    local name
+    for name in shared::{split_cache,folded_store_with_leases} a_cache_of_a_gibibyte; do
+        MAYFLY_SCENARIO_EVENTS=kill,backup,narrow_join,overflow,runaway_script,restore,undo \
+            in_guest 1 cluster scenarios::$name || return
+    done
 }
 
 on_arm64() {
