@@ -166,7 +166,7 @@ pub struct ParseState {
 }
 
 impl ParseState {
-    /// Gives up the incomplete request at the start of the input, which must now go to [`skip`].
+    /// Discards the incomplete request at the start of the input, which must now go to [`skip`].
     /// Returns false if that is an inline command or a part of a header, neither of which is large.
     pub(crate) fn abandon(&mut self) -> bool {
         let is_array = self.bytes_min > 0;
