@@ -243,6 +243,36 @@ fn a_steady_crowd_of_smaller_reads_does_not_starve_a_large_one() {
     assert_eq!(evicted(&cluster), 0);
 }
 
+/// The readers stay slow until the client has been served, and then still have a queue.
+#[test]
+fn a_client_that_has_once_been_slow_does_not_queue_behind_large_transfers() {
+    let _permit = permit::heavy();
+    let cluster = start_full(Layout::Split);
+    let (mut admin, list) = (cluster.client(0), vec![&[b'e'; 1000][..]; 4000]);
+    admin.call_argv(&[&[&b"RPUSH"[..], b"list"], &list[..]].concat());
+    let (reply, slow) = (&encode(&list), Arc::new(()));
+    thread::scope(|scope| {
+        for mut reader in [(); 60].map(|()| connect(&cluster, "PING")) {
+            let slow = Arc::downgrade(&slow);
+            reader.send_command("LRANGE list 0 -1");
+            scope.spawn(move || expect(&reader, reply, || slow.strong_count() > 0).unwrap());
+        }
+        let is_parked = |client: &mut Client| number(client, "mem_parked_replies") > 100 * MB;
+        wait::until_true("parked reads", LONG, || is_parked(&mut admin));
+        let (mut client, value) = (cluster.client(0), vec![b'v'; 60_000]);
+        let request = encode(&[b"SET", b"page", &value]);
+        let (head, tail) = request.split_at(50_000);
+        client.send(head).unwrap();
+        wait::rest(Duration::from_millis(1500));
+        client.send(tail).unwrap();
+        assert_eq!(client.receive().unwrap(), Value::ok());
+        assert_eq!(client.call("GET page"), Value::Bulk(value));
+        assert!(is_parked(&mut admin));
+        drop(slow);
+    });
+    assert_eq!(evicted(&cluster), 0);
+}
+
 /// The jobs are never stored, so no limit on the data stops them.
 fn a_producer_waits_for_the_workers_that_it_wakes(layout: Layout) {
     let _permit = permit::heavy();

@@ -224,7 +224,8 @@ impl Usage {
     }
 
     /// A new client may turn out to be slow. So it leaves a part to the clients that are known to
-    /// be fast, and as much as it takes to those that ask for less.
+    /// be fast, and as much as it takes to those that ask for less. A slow one leaves a part to new
+    /// clients too. It is not shut out, or one hiccup would put it behind all large transfers.
     fn fits_share(&self, bytes: usize, pace: Pace) -> bool {
         let margin = (self.pools.shed_above() as usize).saturating_sub(self.used);
         let left = self.share().saturating_sub(self.share_used).min(margin);
@@ -232,7 +233,7 @@ impl Usage {
             && match pace {
                 Pace::Fast => bytes <= left,
                 Pace::Unknown => 2 * (bytes + self.modest_bytes()) <= left,
-                Pace::Slow => false,
+                Pace::Slow => 2 * (bytes + 2 * self.modest_bytes()) <= left,
             }
     }
 

@@ -257,9 +257,7 @@ impl World {
                 false => Demand::Client(Ask { bytes, pace, turn, ..Ask::default() }),
             };
             if let Decision::Grant(source) = decide(&usage, demand) {
-                assert!(
-                    source != Source::LastResort && (source, pace) != (Source::Share, Pace::Slow)
-                );
+                assert_ne!(source, Source::LastResort);
                 self.tally.shares += usize::from(source == Source::Share);
                 self.tally.turns += usize::from(source == Source::Turn);
                 self.with_extras(|it| it.make_room(bytes));
@@ -363,14 +361,26 @@ fn a_new_client_gets_four_mebibytes_of_a_gibibyte_even_at_the_ceiling() {
     for is_dense in [false, true] {
         let mut usage = Usage::new(Pools::of(1 << 30).dense(is_dense), 0, 0, 0);
         usage.used = usage.ceiling();
-        let decisions =
-            [(4, Pace::Unknown), (4, Pace::Slow), (5, Pace::Fast)].map(|(size, pace)| {
-                decide(
-                    &usage,
-                    Demand::Client(Ask { bytes: size * MIB + 1000, pace, ..Ask::default() }),
-                )
-            });
-        assert_eq!(decisions, [Decision::Grant(Source::Share), Decision::Wait, Decision::Wait]);
+        let decisions = [(4, Pace::Unknown), (5, Pace::Fast)].map(|(size, pace)| {
+            decide(&usage, Demand::Client(Ask { bytes: size * MIB + 1000, pace, ..Ask::default() }))
+        });
+        assert_eq!(decisions, [Decision::Grant(Source::Share), Decision::Wait]);
+    }
+}
+
+#[test]
+fn slow_clients_get_only_the_part_of_the_share_that_new_clients_do_not_need() {
+    for limit in [128, 256, 1024, 65_536] {
+        let mut usage = Usage::new(Pools::of(limit << 20), 0, 0, 0);
+        usage.used = usage.threshold;
+        let is_granted = |usage: &Usage, bytes, pace| {
+            decide(usage, Demand::Client(Ask { bytes, pace, ..Ask::default() })) != Decision::Wait
+        };
+        while is_granted(&usage, 60_000, Pace::Slow) {
+            usage.share_used += 60_000;
+        }
+        assert!(usage.share_used > 10 * 60_000, "{usage:?}");
+        assert!(is_granted(&usage, usage.modest_bytes(), Pace::Unknown), "{usage:?}");
     }
 }
 

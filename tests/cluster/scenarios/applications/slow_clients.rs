@@ -101,7 +101,9 @@ fn overtake(
         // This is bounded, because the event may be waiting for the memory that these clients hold.
         (0..LINGER_STEPS).take_while(|_| !(surge.is_event_over)()).for_each(|_| wait::rest(STEP));
         drop(speed_up);
-        worst(threads.into_iter().map(|it| it.join().unwrap().map_err(excuse)).chain([served]))
+        // If the fast client hangs, the links stay slow, and the others time out as a result.
+        let others = threads.into_iter().map(|it| it.join().unwrap().map_err(excuse));
+        worst([served].into_iter().chain(others))
     })
 }
 
