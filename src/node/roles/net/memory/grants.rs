@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use crate::base::limits::REPLY_UNCHECKED_BYTES;
 use crate::net::ring::{Connection, Ring};
-use crate::node::memory::rule::timers::{SLOW_MS, STALL_MS};
+use crate::node::memory::rule::timers::{RELEASE_MS, SLOW_MS, STALL_MS};
 use crate::node::memory::rule::{Ask, Decision, Demand, FREE_BYTES, Pace, Source, Turn, decide};
 use crate::node::memory::unchecked_reply_bytes;
 use crate::node::roles::net::client::pace::Transfer;
@@ -37,14 +37,15 @@ type Key = (Connection, Need);
 
 #[derive(Default)]
 pub(crate) struct Grants {
-    /// Each has the size of its reply. A client is here at most once for each need.
-    queue: VecDeque<Queued<Key>>,
+    /// Each has the time of its arrival, and the size of its reply. A client is here at most once
+    /// for each need.
+    queue: VecDeque<Queued<(Key, Millis)>>,
     /// The position of the current scan, and where it ends.
     scan: (usize, usize),
     next_scan_ms: Millis,
     claim: Option<Queued<()>>,
-    /// When a waiting client was last served other than from the share.
-    advanced_ms: Millis,
+    /// Until then, the last grant to a waiting client may still end and free its memory.
+    awaited_until_ms: Millis,
     /// Each has the size that it takes of the share.
     loans: HashMap<Key, Queued<Loan>>,
     /// Remote sessions have a turn of their own, since plain clients may be waiting for them.
@@ -71,10 +72,7 @@ impl Grants {
         if self.loans.get(&key).is_some_and(|it| !it.content.transfer.is_unfinished(ring, client)) {
             self.end_loan(key);
         }
-        if self.queue.is_empty() {
-            self.advanced_ms = env.now.monotonic_ms;
-        }
-        let is_granted = self.ask(ring, client, (Need::Input, 0), false, env).is_some();
+        let is_granted = self.ask(ring, client, (Need::Input, 0), None, env).is_some();
         if !is_granted {
             self.enqueue(key, 0, env);
         }
@@ -94,13 +92,11 @@ impl Grants {
     }
 
     fn enqueue(&mut self, key: Key, bytes: usize, env: &Env) {
-        if self.queue.is_empty() {
-            self.advanced_ms = env.now.monotonic_ms;
-        }
         if self.queue.len() < SCANNED_PER_MS {
             self.next_scan_ms = 0;
         }
-        self.queue.push_back(Queued::new(key, bytes, &env.shared.net.pressure.parked_bytes));
+        let parked = &env.shared.net.pressure.parked_bytes;
+        self.queue.push_back(Queued::new((key, env.now.monotonic_ms), bytes, parked));
     }
 
     /// Ends the loans that are repaid, and starts a series of [`Self::grant_next`].
@@ -132,14 +128,15 @@ impl Grants {
     ) -> Option<Key> {
         let pressure = &env.shared.net.pressure;
         while let Some(waiter) = self.queue.get(self.scan.0).filter(|_| self.scan.0 < self.scan.1) {
-            let ((connection, need), bytes, at) = (waiter.content, waiter.bytes(), self.scan.0);
+            let (((connection, need), _), bytes, at) =
+                (waiter.content, waiter.bytes(), self.scan.0);
             let waits =
                 |it: &&mut Client| need == Need::Reply || *it.hold() == Hold::Queued(Cause::Credit);
             let Some(client) = clients.get_mut(connection).filter(waits) else {
                 self.remove(at);
                 continue;
             };
-            let Some(source) = self.ask(ring, client, (need, bytes), at == 0, env) else {
+            let Some(source) = self.ask(ring, client, (need, bytes), Some(at), env) else {
                 if at == 0 {
                     let claimed = bytes.max(client.request_bytes() + client.missing_bytes());
                     self.claim = Some(Queued::new((), claimed, &pressure.claimed_bytes));
@@ -148,9 +145,12 @@ impl Grants {
                 continue;
             };
             self.remove(at);
-            if source != Source::Share {
-                self.advanced_ms = env.now.monotonic_ms;
-            }
+            self.awaited_until_ms = match source {
+                Source::Share => self.awaited_until_ms,
+                Source::FreeMemory | Source::Turn => env.now.monotonic_ms + STALL_MS,
+                // Otherwise, requests that are all too large would wait one after the other.
+                Source::LastResort => env.now.monotonic_ms + RELEASE_MS,
+            };
             if need == Need::Reply {
                 let (grant, bytes) = match source {
                     Source::LastResort => (Grant::Final, 0),
@@ -174,13 +174,13 @@ impl Grants {
         self.turns = self.turns.map(|turn| turn.filter(|it| *it != key));
     }
 
-    /// Asks the rule, and records a loan.
+    /// Asks the rule, and records a loan. `at` is the client's position in the queue.
     fn ask(
         &mut self,
         ring: &Ring,
         client: &Client,
         (need, reply_bytes): (Need, usize),
-        is_first: bool,
+        at: Option<usize>,
         env: &Env,
     ) -> Option<Source> {
         let (key, mut usage) = ((client.connection, need), env.shared.memory_usage(0));
@@ -192,10 +192,10 @@ impl Grants {
         };
         let earlier = self.loans.get(&key);
         usage.share_used -= earlier.map_or(0, Queued::bytes);
-        usage.claimed = if is_first { 0 } else { usage.claimed };
+        usage.claimed = if at == Some(0) { 0 } else { usage.claimed };
         let turn = match earlier.map(|it| it.content.source) {
             Some(Source::LastResort) => Turn::Overdue,
-            _ => self.turn_for(client, is_first, usage.backlog_min(), env),
+            _ => self.turn_for(client, at, usage.backlog_min(), env),
         };
         let pace = match held + bytes {
             ..=FREE_BYTES if need == Need::Reply => Pace::Fast,
@@ -219,14 +219,14 @@ impl Grants {
         Some(source)
     }
 
-    fn turn_for(&self, client: &Client, is_first: bool, backlog_min: usize, env: &Env) -> Turn {
+    fn turn_for(&self, client: &Client, at: Option<usize>, backlog_min: usize, env: &Env) -> Turn {
         // Output cannot drain before the urgent session of its link has been served.
         let is_urgent = client.remote.is_some_and(|it| it.is_urgent);
         let is_offered = match self.turns[usize::from(client.remote.is_some())] {
             Some((holder, _)) => holder == client.connection,
             // If the first does not fit, the half-read requests of others may be the reason.
             None => {
-                is_first
+                at == Some(0)
                     || self.queue.is_empty()
                     || self.claim.is_some()
                         && (client.remote.is_some() || client.request_bytes() > FREE_BYTES)
@@ -240,10 +240,13 @@ impl Grants {
         let forwarded = client.remote.map_or(0, |_| pressure.forwarded_bytes.load(Relaxed));
         let is_alone =
             draining + granted <= shared + forwarded + backlog_min + client.size_without_output();
+        let since_ms = at.map_or(env.now.monotonic_ms, |at| self.queue[at].content.1);
         match (is_urgent || is_offered, is_urgent || is_alone) {
             (false, _) => Turn::None,
             (true, false) => Turn::Offered,
-            _ if env.now.monotonic_ms < self.advanced_ms + STALL_MS => Turn::Alone,
+            _ if env.now.monotonic_ms < self.awaited_until_ms.max(since_ms + STALL_MS) => {
+                Turn::Alone
+            }
             _ => Turn::Overdue,
         }
     }
