@@ -12,7 +12,9 @@ use crate::wait::{self, LONG};
 
 on_both_layouts!(
     a_producer_waits_for_the_workers_of_another_node,
+    a_script_waits_for_the_workers_of_another_node,
     a_publisher_waits_for_the_subscribers_of_another_node_until_they_are_disconnected,
+    a_script_waits_for_the_subscribers_of_another_node,
 );
 
 const READERS: usize = 100;
@@ -37,12 +39,23 @@ fn overtake(bystander: &mut Client, done: &AtomicUsize, total: usize) {
     wait::until_true("a held producer", LONG, || {
         let before = done.load(Relaxed);
         assert!(before < total, "the producer was not held");
-        (0..10).for_each(|_| assert_eq!(bystander.call("SET k v"), Value::ok()));
+        for command in ["SET k v", "EVAL return(redis.call('SET','k','v')) 0"].repeat(5) {
+            assert_eq!(bystander.call(command), Value::ok());
+        }
         before > total / 5 && done.load(Relaxed) == before
     });
 }
 
 fn a_producer_waits_for_the_workers_of_another_node(layout: Layout) {
+    feed_slow_workers(layout, &[b"RPUSH", b"jobs"]);
+}
+
+fn a_script_waits_for_the_workers_of_another_node(layout: Layout) {
+    feed_slow_workers(layout, &[b"EVAL", b"return redis.call('RPUSH', 'jobs', ARGV[1])", b"0"]);
+}
+
+/// The job is the last argument of `command`.
+fn feed_slow_workers(layout: Layout, command: &[&[u8]]) {
     let _permit = permit::whole_machine();
     let (cluster, job) = (start(layout), vec![b'j'; 1_000_000]);
     let mut workers = [(); READERS].map(|()| connect(&cluster, "PING"));
@@ -54,7 +67,7 @@ fn a_producer_waits_for_the_workers_of_another_node(layout: Layout) {
             let slow = Arc::downgrade(&slow);
             scope.spawn(move || expect(&worker, reply, || slow.strong_count() > 0).unwrap());
         }
-        let requests = (0..READERS).map(|_| encode(&[b"RPUSH", b"jobs", &job]));
+        let requests = (0..READERS).map(|_| encode(&[command, &[&job]].concat()));
         scope.spawn(|| produce(&cluster, requests, &done));
         overtake(&mut cluster.client(0), &done, READERS);
         drop(slow);
@@ -65,24 +78,34 @@ fn a_producer_waits_for_the_workers_of_another_node(layout: Layout) {
 fn a_publisher_waits_for_the_subscribers_of_another_node_until_they_are_disconnected(
     layout: Layout,
 ) {
+    feed_slow_subscribers(layout, &[b"PUBLISH"]);
+}
+
+fn a_script_waits_for_the_subscribers_of_another_node(layout: Layout) {
+    feed_slow_subscribers(layout, &[b"EVAL", b"return redis.call('PUBLISH', unpack(ARGV))", b"0"]);
+}
+
+/// The channel and the message are the last arguments of `command`.
+fn feed_slow_subscribers(layout: Layout, command: &[&[u8]]) {
     const SUBSCRIBERS: usize = 20;
     const MESSAGES: usize = 30 * SUBSCRIBERS;
     let _permit = permit::whole_machine();
     let (cluster, payload) = (start(layout), &vec![b'p'; 200_000]);
     let (done, slow) = (AtomicUsize::new(0), Arc::new(()));
-    let message = |name: &[u8], at: usize| encode(&[name, at.to_string().as_bytes(), payload]);
+    let message =
+        |head: &[&[u8]], at: usize| encode(&[head, &[at.to_string().as_bytes(), payload]].concat());
     thread::scope(|scope| {
         for at in 0..SUBSCRIBERS {
             let (client, slow) =
                 (connect(&cluster, &format!("SUBSCRIBE {at}")), Arc::downgrade(&slow));
-            let messages = message(b"message", at).repeat(MESSAGES / SUBSCRIBERS);
+            let messages = message(&[b"message"], at).repeat(MESSAGES / SUBSCRIBERS);
             // The first keeps up, and must get all its messages.
             scope.spawn(move || match at {
                 0 => expect(&client, &messages, || false).unwrap(),
                 _ => drop(expect(&client, &messages, || slow.strong_count() > 0)),
             });
         }
-        let requests = (0..MESSAGES).map(|at| message(b"PUBLISH", at % SUBSCRIBERS));
+        let requests = (0..MESSAGES).map(|at| message(command, at % SUBSCRIBERS));
         let publisher = scope.spawn(|| produce(&cluster, requests, &done));
         overtake(&mut cluster.client(0), &done, MESSAGES);
         publisher.join().unwrap();

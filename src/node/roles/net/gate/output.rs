@@ -11,7 +11,8 @@
 //!
 //! 1. Clients that are expected to get large replies.
 //! 2. New clients, whose replies may be of any size.
-//! 3. Clients whose replies have long been small, publishers, and producers of large jobs.
+//! 3. Clients whose replies have long been small, publishers, and producers of large jobs. A script
+//!    with large arguments counts as both.
 //!
 //! They wait for as long as the readers make progress. If publishers wait for long, slow
 //! subscribers are disconnected. Publishers and producers wait for the readers on
@@ -312,10 +313,13 @@ impl Effects {
             if it.gives_data() {
                 effects.source.get_or_insert_with(|| source_of(it, arguments));
             }
-            if it.forward == Forward::Message {
+            // A script may do either with its arguments.
+            let is_large = bytes > SMALL_REPLY_BYTES;
+            if it.forward == Forward::Message || is_large && it.runs_script() {
                 effects.message_bytes = bytes;
             }
-            if bytes > SMALL_REPLY_BYTES && it.is_write() && it.categories().intersects(QUEUES) {
+            if is_large && (it.runs_script() || it.is_write() && it.categories().intersects(QUEUES))
+            {
                 effects.job_bytes = bytes;
             }
         };
