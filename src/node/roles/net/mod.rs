@@ -542,12 +542,6 @@ impl NetRole {
         }
     }
 
-    /// Makes room where no request can be refused. Returns false if the client was disconnected.
-    #[inline]
-    fn admit_bytes(&mut self, ring: &mut Ring, client: &mut Client, bytes: usize) -> bool {
-        bytes < ADMITTED_BYTES_MIN || self.memory().admit(ring, client, bytes)
-    }
-
     /// Makes room for a request, which can be refused.
     #[inline]
     fn admit_request(

@@ -23,6 +23,7 @@ use crate::node::roles::net::forwarding::remote::{self, Host};
 use crate::node::roles::net::forwarding::{Forwarding, LOOPBACK_ROUNDS_MAX, delivery, messages};
 use crate::node::roles::net::gate::admission;
 use crate::node::roles::net::gate::output;
+use crate::node::roles::net::memory::pool::ADMITTED_BYTES_MIN;
 use crate::node::roles::net::pass::proposals;
 use crate::node::roles::net::upstream::End;
 use crate::node::roles::net::upstream::protocol::MESSAGES;
@@ -343,7 +344,8 @@ impl NetRole {
         }
         let (connection, bytes) =
             (client.connection, delivery::prepare_merge(&mut client, &self.env));
-        let is_open = ring.is_live(connection) && self.admit_bytes(ring, &mut client, bytes);
+        let is_open = ring.is_live(connection)
+            && (bytes < ADMITTED_BYTES_MIN || self.memory().admit(ring, &mut client, bytes));
         let Self { forwarding, clients, pass, buffers, pool, scratch, env, .. } = self;
         let Some(forwarding) = forwarding.as_mut().filter(|_| is_open) else {
             clients.put_back(client);
