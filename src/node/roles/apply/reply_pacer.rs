@@ -3,7 +3,8 @@
 //! The gate holds a write while there is no memory for its likely reply, but only running it shows
 //! the real size. Many clients whose replies were small may all get large ones at once, or scripts
 //! may unblock them. Those writes are in the log, so the choice is between dropping their replies,
-//! exceeding the limit, and pausing.
+//! exceeding the limit, and pausing. Having the log put such a write off would not end that choice:
+//! a read that a client has pipelined before a write must run first, and only this node runs it.
 //!
 //! A pass is therefore answered in parts, and each part with replies that cannot be parked asks the
 //! [rule](crate::node::memory::rule) first. So do the entries after those that have unblocked
