@@ -1,6 +1,8 @@
 //! Graceful shutdown: leadership is transferred, accepted commands are answered, and the process
 //! exits in time.
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
@@ -8,6 +10,7 @@ use rustix::process::Signal;
 use crate::client::{Client, Value, encode};
 use crate::cluster::{Cluster, Layout, on_both_layouts, start_node};
 use crate::faults::failover::count_during;
+use crate::memory::slow_output::{connect, expect};
 use crate::permit;
 use crate::process::free_ports;
 
@@ -17,6 +20,7 @@ on_both_layouts!(
     shutdown_ends_when_the_node_does,
     a_leader_stops_even_without_a_successor,
     a_client_that_sends_no_more_gets_all_its_replies,
+    a_stop_waits_for_a_worker_that_is_reading_its_job,
 );
 
 /// Timeout for both shutdown stages, generous enough for a slow machine.
@@ -136,4 +140,50 @@ fn a_client_that_sends_no_more_gets_all_its_replies(layout: Layout) {
     assert_eq!(client.receive().unwrap(), Value::Integer(2));
     assert_eq!(client.receive().unwrap(), Value::bulk("end"));
     assert_eq!(client.read_to_end(), b"");
+}
+
+const WAITING: &str = "waiting for clients to read";
+
+/// Stops a node whose client has yet to read the returned reply, which takes 100 s at a slow pace.
+fn stop_during(command: &str, layout: Layout, options: &str) -> (Cluster, Client, Vec<u8>) {
+    let (cluster, job) = (Cluster::start_with(layout, options), vec![b'j'; 16_000_000]);
+    assert_eq!(cluster.client(0).call_argv(&[b"RPUSH", b"jobs", &job]), Value::Integer(1));
+    let mut client = connect(&cluster, "PING");
+    client.send_command(command);
+    expect(&client, b"*1\r\n", || false).unwrap();
+    cluster[0].signal(Signal::TERM);
+    (cluster, client, encode(&[&job]).split_off(4))
+}
+
+fn a_stop_waits_for_a_worker_that_is_reading_its_job(layout: Layout) {
+    let _permit = permit::heavy();
+    let (mut cluster, worker, reply) = stop_during("LPOP jobs 1", layout, "");
+    let is_slow = AtomicBool::new(true);
+    thread::scope(|scope| {
+        scope.spawn(|| expect(&worker, &reply, || is_slow.load(Relaxed)).unwrap());
+        cluster[0].wait_for_log(WAITING);
+        is_slow.store(false, Relaxed);
+    });
+    assert!(cluster.nodes[0].wait("the node stops").success());
+}
+
+#[test]
+fn a_stop_does_not_wait_for_a_mere_reader_a_stalled_worker_or_beyond_its_timeout() {
+    let _permit = permit::heavy();
+    for (command, reads, options) in [
+        ("LRANGE jobs 0 0", true, ""),
+        ("LPOP jobs 1", false, ""),
+        ("LPOP jobs 1", true, "--shutdown-timeout 4"),
+    ] {
+        let (mut cluster, client, reply) = stop_during(command, Layout::Folded, options);
+        let is_slow = AtomicBool::new(true);
+        thread::scope(|scope| {
+            let read = || expect(&client, &reply, || is_slow.load(Relaxed));
+            let reader = reads.then(|| scope.spawn(read));
+            assert!(cluster.nodes[0].wait("the node stops").success());
+            is_slow.store(false, Relaxed);
+            assert!(reader.is_none_or(|it| it.join().unwrap().is_err()), "{command} {options}");
+        });
+        assert!(command.starts_with("LPOP") || !cluster[0].log().contains(WAITING));
+    }
 }

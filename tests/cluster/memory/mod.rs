@@ -18,5 +18,5 @@ mod remote_output;
 mod replication_pool;
 mod room;
 mod shared_usage;
-mod slow_output;
+pub mod slow_output;
 mod sockets;

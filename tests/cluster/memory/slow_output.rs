@@ -40,7 +40,7 @@ pub(super) fn fill(cluster: Cluster) -> Cluster {
 }
 
 /// A client whose socket takes little output.
-pub(super) fn connect(cluster: &Cluster, command: &str) -> Client {
+pub fn connect(cluster: &Cluster, command: &str) -> Client {
     let mut client = cluster.client(0);
     SockRef::from(client.socket()).set_recv_buffer_size(64 << 10).unwrap();
     // It takes a series of small replies until a client is expected to get another.
@@ -49,11 +49,7 @@ pub(super) fn connect(cluster: &Cluster, command: &str) -> Client {
 }
 
 /// Reads `expected`, at 160 kB/s for as long as `is_slow` says.
-pub(super) fn expect(
-    client: &Client,
-    expected: &[u8],
-    is_slow: impl Fn() -> bool,
-) -> io::Result<()> {
+pub fn expect(client: &Client, expected: &[u8], is_slow: impl Fn() -> bool) -> io::Result<()> {
     let mut buffer = [0; 16_000];
     for part in expected.chunks(buffer.len()) {
         client.socket().read_exact(&mut buffer[..part.len()])?;

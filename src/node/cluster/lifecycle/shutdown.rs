@@ -64,7 +64,7 @@ struct Deadline {
     /// `shutdown-timeout` is set. A supervisor may kill the node soon after it, so it must hold.
     is_fixed: bool,
     backup_timeout: Duration,
-    /// When a replacement's progress was last acted on.
+    /// When the progress of a replacement or a client was last acted on.
     extended: Option<Instant>,
 }
 
@@ -121,6 +121,7 @@ struct Turn {
 /// - the transfer: [`HANDOVER_TIMEOUT`];
 /// - moving clients: `maint-notifications-timeout`, within what is left of the first timeout;
 /// - the other clients: [`DRAIN_TIMEOUT`], after which unread replies are lost with the process;
+/// - clients that are still reading what they have popped: the [`Deadline`] again;
 /// - leaving: [`LEAVE_TIMEOUT`].
 pub(in crate::node) fn stop(
     shared: &Arc<Shared>,
@@ -151,18 +152,37 @@ pub(in crate::node) fn stop(
     if !has_file || shared.lifecycle.state() != NodeState::Joining {
         shutdown.hand_over();
     }
-    let deadline = Instant::now() + settings.moving_timeout.min(time_left);
+    let moved_by = Instant::now() + settings.moving_timeout.min(time_left);
     let staying = || if is_urgent() { Vec::new() } else { shutdown.standing().staying };
-    move_clients(shared, &settings.moving_endpoint, nets, deadline, &staying);
+    move_clients(shared, &settings.moving_endpoint, nets, moved_by, &staying);
     for mailbox in nets {
         mailbox.send(ConnectionOrder::Stop);
     }
-    wait(DRAIN_TIMEOUT, &|| shared.net.drained_nets.load(Ordering::Acquire) == nets.len());
+    drain(shared, nets.len(), &mut deadline, &is_urgent);
     // This comes last, because the cluster accepts nothing from a member that has left.
     if must_leave || shutdown.is_permanent() || settings.leave_on_terminate {
         shutdown.leave(is_urgent());
     }
     stop
+}
+
+/// Waits for the net roles to close their clients. A reply may be the only copy of popped data.
+fn drain(shared: &Shared, nets: usize, deadline: &mut Deadline, is_urgent: &dyn Fn() -> bool) {
+    let is_drained = || shared.net.drained_nets.load(Ordering::Acquire) == nets;
+    wait(DRAIN_TIMEOUT, &is_drained);
+    let is_over = || is_drained() || is_urgent();
+    while !is_over()
+        && let bytes @ 1.. = shared.net.pressure.delivering_bytes.load(Ordering::Relaxed)
+    {
+        deadline.on_progress();
+        if deadline.time_left().is_zero() {
+            return log::warn!(
+                "shutdown-timeout has passed; dropping {bytes} bytes of popped data"
+            );
+        }
+        log::info!("waiting for clients to read {bytes} bytes of popped data");
+        wait(DRAIN_TIMEOUT.min(deadline.time_left()), &is_over);
+    }
 }
 
 /// An operator who asks not to wait knows the risk, so the consequences are not warnings.

@@ -24,6 +24,8 @@ pub(crate) struct ClientPressure {
     /// whose clients make no progress, as of the last surveys.
     pub(crate) popped_bytes: Arc<AtomicUsize>,
     pub(crate) stuck_bytes: Arc<AtomicUsize>,
+    /// The unsent output of those that do make progress.
+    pub(crate) delivering_bytes: Arc<AtomicUsize>,
     /// The replies that parked reads need, and those that resubmitted reads have been granted.
     pub(crate) parked_bytes: Arc<AtomicUsize>,
     pub(crate) granted_bytes: Arc<AtomicUsize>,

@@ -73,6 +73,7 @@ pub(crate) struct ClientsPool {
     displacing: Option<Queued<()>>,
     popped: Option<Queued<()>>,
     stuck: Option<Queued<()>>,
+    delivering: Option<Queued<()>>,
     /// The pool has an excess, and no client is worth disconnecting.
     is_full: bool,
 }
@@ -96,6 +97,7 @@ impl ClientsPool {
             displacing: None,
             popped: None,
             stuck: None,
+            delivering: None,
             is_full: false,
         }
     }
@@ -187,6 +189,10 @@ impl ClientMemory<'_> {
                 (0, elapsed) => pool.paused_ms.saturating_sub(elapsed),
                 (_, elapsed) => (pool.paused_ms + elapsed.min(SURVEY_MS)).min(STALL_MS + SLOW_MS),
             };
+        if pool.window.bytes().is_some() {
+            // Input fills the unused capacity of its buffer without any allocation.
+            gauge::measure();
+        }
         self.trim_reused(ring, REUSED_BYTES_MAX);
         ring.charge_orphans();
         self.apply_remedies(ring, None);
@@ -371,6 +377,8 @@ impl ClientMemory<'_> {
         pool.popped = Some(Queued::new((), allocated, &pressure.popped_bytes));
         let stuck = popped(Conduct::Stalled, Ring::queued_bytes);
         pool.stuck = Some(Queued::new((), stuck, &pressure.stuck_bytes));
+        let delivering = popped(Conduct::Fast, Ring::queued_bytes) - stuck;
+        pool.delivering = Some(Queued::new((), delivering, &pressure.delivering_bytes));
         let before = pool.displacing.as_ref().map_or(0, Queued::bytes);
         // Several clients may share a buffer.
         let displacing = slow.min(if is_pressed { pool.charge.bytes() } else { before });
