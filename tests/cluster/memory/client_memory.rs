@@ -134,6 +134,18 @@ fn a_transaction_counts_towards_the_query_buffer_limit() {
     assert_eq!(cluster.nodes[0].info("client_query_buffer_limit_disconnections").unwrap(), "1");
 }
 
+/// A few such arguments, received up to the limit, would take all the free memory of a full store.
+#[test]
+fn an_argument_beyond_the_query_buffer_limit_is_not_awaited() {
+    let cluster = start(Layout::Folded, "--client-query-buffer-limit 2mb");
+    let mut client = cluster.client(0);
+    let fitting = vec![b'x'; 2 * MIB - 100];
+    assert_eq!(client.call_argv(&[b"SET", b"k", &fitting]), Value::ok());
+    client.send(format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${}\r\nx", 2 * MIB).as_bytes()).unwrap();
+    assert_eq!(client.read_to_end(), b"");
+    assert_eq!(cluster.nodes[0].info("client_query_buffer_limit_disconnections").unwrap(), "1");
+}
+
 #[test]
 fn the_largest_client_of_all_net_roles_goes_first() {
     let all = allowed("/proc/self".as_ref()).unwrap();

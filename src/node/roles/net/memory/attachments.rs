@@ -55,12 +55,10 @@ impl Attachments {
 /// The length of the large argument inside which the client's input ends, if that argument may
 /// get a buffer of its own.
 #[cold]
-pub(crate) fn separable_len(client: &Client, env: &Env) -> Option<usize> {
+pub(crate) fn separable_len(client: &Client) -> Option<usize> {
     // If the argument is complete, the parser waits for later ones.
     let len = client.parse.cut().filter(|it| client.input.len() < it.end + CRLF_BYTES)?.len();
-    let bytes = client.input.len() + client.parse.long_bytes() + len;
-    let fits = len <= FRAME_BYTES_MAX && bytes <= env.request_bytes_max();
-    fits.then_some(len)
+    (len <= FRAME_BYTES_MAX).then_some(len)
 }
 
 /// Moves that argument from the input to its own buffer.

@@ -149,11 +149,11 @@ pub(crate) fn disconnect(ring: &mut Ring, client: &mut Client, env: &Env) {
         false => "too much input before authentication",
     };
     log::warn!(
-        "closing client {}: {cause}: {} has sent {} bytes that cannot run yet; send smaller \
-         requests, transactions or pipelines, or read the replies while sending",
+        "closing client {}: {cause}: {} has sent or announced {} bytes that cannot run yet; send \
+         smaller requests, transactions or pipelines, or read the replies while sending",
         session.id,
         session.shown(session.peer),
-        client.input_bytes() + session.queued_bytes()
+        client.input_bytes() + client.missing_bytes() + session.queued_bytes()
     );
     env.shared.clients.counters.query_limit_closed.fetch_add(1, Relaxed);
     client.disconnect(ring);

@@ -83,10 +83,10 @@ impl NetRole {
             client.input.extend_from_slice(bytes);
             self.parse_input(ring, client);
         }
+        self.check_request_size(ring, client);
         if client.may_parse() {
             self.admit_rest(ring, client);
         }
-        self.check_request_size(ring, client);
     }
 
     /// Prepares for more of the client's request, or holds it until there is memory for that.
@@ -109,7 +109,7 @@ impl NetRole {
     fn reserve_for_partial_argument(&mut self, ring: &mut Ring, client: &mut Client) {
         let Some(range) = client.parse.cut() else { return };
         if attachments::is_attached(range.len()) {
-            let len = attachments::separable_len(client, &self.env);
+            let len = attachments::separable_len(client);
             if len.is_some_and(|len| self.admit_input(ring, client, len)) {
                 attachments::separate(client);
             }
@@ -144,8 +144,10 @@ impl NetRole {
         is_admitted
     }
 
+    /// An argument counts as soon as its length is known, so that it is never received in vain.
     fn check_request_size(&self, ring: &mut Ring, client: &mut Client) {
-        let bytes = client.input.len() + client.parse.long_bytes() + client.session.queued_bytes();
+        let input_bytes = client.input.len().max(client.parse.cut().map_or(0, |it| it.end));
+        let bytes = input_bytes + client.parse.long_bytes() + client.session.queued_bytes();
         if bytes > self.env.request_bytes_max() && ring.is_live(client.connection) {
             read_ahead::disconnect(ring, client, &self.env);
         }
