@@ -34,6 +34,7 @@ fn publish_to(
 ) -> Result<(), CommandError> {
     let (channel, message) = (arguments[0], arguments[1]);
     let local = context.local.subscribers.publish(topic == Topic::Shard, channel, message);
+    context.local.stats.feeds += 1;
     let is_script = context.request.work.scope == Scope::Script;
     let shard = context.replicated.sharding.shard();
     let counts_cluster = context.local.subscribers.counts_cluster

@@ -73,6 +73,7 @@ impl Engine {
     #[cold]
     pub(super) fn unblock_ready(&mut self, now_ms: Millis, random: &mut Random) {
         while self.replicated.keyspace.has_ready() {
+            self.local.stats.feeds += 1;
             for place in self.replicated.keyspace.take_ready() {
                 self.unblock_key(&place, now_ms, random);
                 self.replicated.locks.review(&mut self.replicated.keyspace, &place);

@@ -20,6 +20,8 @@ pub struct EngineStats {
     pub(crate) total_commands: u64,
     /// The calls of commands that may pop data, also within scripts and transactions.
     pub(crate) pops: u64,
+    /// The times that a request has published a message, or changed a key that clients block on.
+    pub(crate) feeds: u64,
     /// Keyed by error code, the first word of the reply.
     pub errors: BTreeMap<String, u64>,
     pub(crate) total_errors: u64,

@@ -33,13 +33,21 @@ fn produce(cluster: &Cluster, requests: impl Iterator<Item = Vec<u8>>, done: &At
     }
 }
 
+/// A client of the first node, whose scripts have woken nobody.
+fn bystander(cluster: &Cluster) -> Client {
+    let mut client = cluster.client(0);
+    assert_eq!(client.call("EVAL return(1) 0"), Value::Integer(1));
+    client
+}
+
 /// Waits until a series of requests has passed the producer, late in its work. They could not if
 /// their node paused for the producer's output.
 fn overtake(bystander: &mut Client, done: &AtomicUsize, total: usize) {
+    let script = format!("EVAL return(redis.call('SET','k',ARGV[1])) 0 {}", "v".repeat(20_000));
     wait::until_true("a held producer", LONG, || {
         let before = done.load(Relaxed);
         assert!(before < total, "the producer was not held");
-        for command in ["SET k v", "EVAL return(redis.call('SET','k','v')) 0"].repeat(5) {
+        for command in ["SET k v", &script].repeat(5) {
             assert_eq!(bystander.call(command), Value::ok());
         }
         before > total / 5 && done.load(Relaxed) == before
@@ -58,6 +66,7 @@ fn a_script_waits_for_the_workers_of_another_node(layout: Layout) {
 fn feed_slow_workers(layout: Layout, command: &[&[u8]]) {
     let _permit = permit::whole_machine();
     let (cluster, job) = (start(layout), vec![b'j'; 1_000_000]);
+    let mut other = bystander(&cluster);
     let mut workers = [(); READERS].map(|()| connect(&cluster, "PING"));
     workers.iter_mut().for_each(|it| it.send_command("BLPOP jobs 0"));
     cluster[0].wait_for("blocked_clients", &READERS.to_string());
@@ -69,7 +78,7 @@ fn feed_slow_workers(layout: Layout, command: &[&[u8]]) {
         }
         let requests = (0..READERS).map(|_| encode(&[command, &[&job]].concat()));
         scope.spawn(|| produce(&cluster, requests, &done));
-        overtake(&mut cluster.client(0), &done, READERS);
+        overtake(&mut other, &done, READERS);
         drop(slow);
     });
     assert_eq!(evicted(&cluster), 0);
@@ -91,7 +100,7 @@ fn feed_slow_subscribers(layout: Layout, command: &[&[u8]]) {
     const MESSAGES: usize = 30 * SUBSCRIBERS;
     let _permit = permit::whole_machine();
     let (cluster, payload) = (start(layout), &vec![b'p'; 200_000]);
-    let (done, slow) = (AtomicUsize::new(0), Arc::new(()));
+    let (mut other, done, slow) = (bystander(&cluster), AtomicUsize::new(0), Arc::new(()));
     let message =
         |head: &[&[u8]], at: usize| encode(&[head, &[at.to_string().as_bytes(), payload]].concat());
     thread::scope(|scope| {
@@ -107,7 +116,7 @@ fn feed_slow_subscribers(layout: Layout, command: &[&[u8]]) {
         }
         let requests = (0..MESSAGES).map(|at| message(command, at % SUBSCRIBERS));
         let publisher = scope.spawn(|| produce(&cluster, requests, &done));
-        overtake(&mut cluster.client(0), &done, MESSAGES);
+        overtake(&mut other, &done, MESSAGES);
         publisher.join().unwrap();
         drop(slow);
     });

@@ -162,7 +162,7 @@ impl<'a> Execution<'a> {
             self.reply.protocol = step.protocol;
             self.reply.begin_client(bytes_max);
             let (mut left, mut waits, deferred) = (0, None, self.undone.len());
-            let pops = self.engine.stats().pops;
+            let (pops, feeds) = (self.engine.stats().pops, self.engine.stats().feeds);
             if self.engine.tracking.is_active() {
                 self.begin_client(pending.stream, step);
             }
@@ -198,6 +198,7 @@ impl<'a> Execution<'a> {
             Segment::push(&mut self.segments, step, self.reply.buffer.len() - start, cut, waits);
             let segment = self.segments.last_mut().expect("invariant: it was just added");
             segment.has_popped |= self.engine.stats().pops != pops;
+            segment.has_fed |= self.engine.stats().feeds != feeds;
             if left > 0 || self.undone.len() > deferred {
                 *begun = Some(Step { count: left, ..*step }).filter(|_| left > 0);
                 // The step has some of its replies, but must not count as answered.

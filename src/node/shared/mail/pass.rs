@@ -312,9 +312,17 @@ pub(crate) struct Segment {
     pub(crate) is_forced: bool,
     /// Its writes may have removed what they return.
     pub(crate) has_popped: bool,
+    /// Its writes may have caused output for subscribers or blocked clients.
+    pub(crate) has_fed: bool,
 }
 
 impl Segment {
+    /// Whether it affects the output that its client's next writes are expected to cause.
+    #[inline]
+    pub(crate) fn is_notable(&self) -> bool {
+        self.is_forced || self.has_popped || self.has_fed
+    }
+
     /// Adds the replies to a step. `waits` has the number of skipped commands if it has blocked.
     #[inline]
     pub(crate) fn push(
@@ -343,6 +351,7 @@ impl Segment {
                 skipped,
                 is_forced: false,
                 has_popped: false,
+                has_fed: false,
             }),
         }
     }

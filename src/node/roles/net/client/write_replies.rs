@@ -43,6 +43,8 @@ pub(crate) struct WriteReplies {
     popped_end: u64,
     /// The hash of the key from which it has last asked for data while memory was tight.
     pub(crate) source: u64,
+    /// One of them has caused output for subscribers or blocked clients.
+    pub(crate) has_fed: bool,
 }
 
 impl WriteReplies {
@@ -59,6 +61,11 @@ impl WriteReplies {
     #[inline]
     pub(crate) fn are_awaited(&self) -> bool {
         self.writes > 0
+    }
+
+    /// Whether its next script is likely to cause such output. That of a new client may.
+    pub(crate) fn may_feed(&self) -> bool {
+        self.has_fed || self.small_rounds == 0 && matches!(self.expected, Expected::Guess(_))
     }
 
     /// Counts large replies that end at this position in the client's output.

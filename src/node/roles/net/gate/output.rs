@@ -12,7 +12,7 @@
 //! 1. Clients that are expected to get large replies.
 //! 2. New clients, whose replies may be of any size.
 //! 3. Clients whose replies have long been small, publishers, and producers of large jobs. A script
-//!    with large arguments counts as both.
+//!    with large arguments counts as both, unless its client has so far been neither.
 //!
 //! They wait for as long as the readers make progress. If publishers wait for long, slow
 //! subscribers are disconnected. Publishers and producers wait for the readers on
@@ -146,6 +146,7 @@ impl Output {
         if segment.has_popped {
             client.note_popped(ring, len);
         }
+        client.window.writes.has_fed |= segment.has_fed;
     }
 
     /// Call this before sending the client large replies that could not have been parked.
@@ -313,13 +314,12 @@ impl Effects {
             if it.gives_data() {
                 effects.source.get_or_insert_with(|| source_of(it, arguments));
             }
-            // A script may do either with its arguments.
             let is_large = bytes > SMALL_REPLY_BYTES;
-            if it.forward == Forward::Message || is_large && it.runs_script() {
+            let may_do_both = is_large && it.runs_script() && client.window.writes.may_feed();
+            if it.forward == Forward::Message || may_do_both {
                 effects.message_bytes = bytes;
             }
-            if is_large && (it.runs_script() || it.is_write() && it.categories().intersects(QUEUES))
-            {
+            if is_large && it.is_write() && it.categories().intersects(QUEUES) || may_do_both {
                 effects.job_bytes = bytes;
             }
         };

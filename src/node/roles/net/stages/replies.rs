@@ -247,7 +247,7 @@ impl NetRole {
         let env = &self.env;
         client.outstanding -= steps;
         client.window.count_reply_bytes(replies.len());
-        if (segment.is_forced || segment.has_popped) && client.window.writes.are_awaited() {
+        if segment.is_notable() && client.window.writes.are_awaited() {
             self.gate.output.count_segment(ring, client, (segment, replies.len()), env);
         }
         if blocks {

@@ -36,6 +36,7 @@ impl Fixture {
             skipped: 0,
             is_forced: false,
             has_popped: false,
+            has_fed: false,
         };
         let is_asked = pending.steps.iter().any(|step| step.connection == connection);
         let segments = is_asked.then_some(segment).into_iter().collect();
