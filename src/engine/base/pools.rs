@@ -230,7 +230,7 @@ impl Pools {
         (self.size(Pool::Clients) as usize / 32).min(REPLICA_WINDOW_BYTES)
     }
 
-    /// The attachments that may wait for their entry under any pressure. An entry needs all of its
+    /// The attachments that may wait for their entry as long as they fit. An entry needs all of its
     /// attachments at once, so this exceeds what a client may send by default.
     pub(crate) fn attachments_floor(self) -> usize {
         self.limit as usize / 4

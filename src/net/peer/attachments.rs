@@ -11,6 +11,10 @@
 //! 4. A member may have discarded an attachment in the meantime. It then reports it as missing and
 //!    drops the message, which Raft retransmits.
 //!
+//! A member that has no memory for an attachment reports it as missing at once. During
+//! pre-replication, that gets the write refused: each node may be holding one of its own, so
+//! waiting could deadlock.
+//!
 //! The sender computes a piece's checksum once for all members. A member receives the piece into
 //! the attachment's own buffer, unless its head arrives in two parts.
 //!
@@ -45,6 +49,15 @@ pub(super) const PRE_REPLICATION_TIMEOUT_MS: Millis = 2000;
 /// Interval between scans for attachments that are no longer needed.
 const SCAN_INTERVAL_MS: Millis = 1000;
 
+/// The memory of the node, as far as arriving attachments need it.
+pub(crate) trait AttachmentMemory {
+    /// Whether a new buffer of this size fits.
+    fn fits(&self, bytes: usize) -> bool;
+
+    /// Reports how much of the buffers is yet to be written, and so is not resident.
+    fn set_unfilled(&mut self, bytes: usize);
+}
+
 /// The attachments known to this node.
 #[derive(Default)]
 pub(super) struct AttachmentStore {
@@ -59,6 +72,7 @@ pub(super) struct AttachmentStore {
     /// What the node's memory allows it to keep, and to queue for one peer, if that is known.
     affordable_bytes: Option<usize>,
     queued_bytes_max: Option<usize>,
+    memory: Option<Box<dyn AttachmentMemory>>,
 }
 
 struct Known {
@@ -90,6 +104,8 @@ struct HandedOut {
     since_ms: Millis,
     /// When a majority first had them.
     majority_ms: Option<Millis>,
+    /// A member has had no memory for one of them.
+    is_refused: bool,
 }
 
 /// Which attachments a peer has, and which are being sent to it.
@@ -216,6 +232,25 @@ impl AttachmentStore {
         self.arriving.iter_mut().find(|it| (it.id, it.from) == (id, from)).map(|it| &mut it.buffer)
     }
 
+    /// Whether an attachment of this size may arrive. Those whose entry is overdue make way for it.
+    fn admit(&mut self, len: usize, now_ms: Millis) -> bool {
+        self.shrink_to(self.bytes_max().saturating_sub(len));
+        while self.memory.as_ref().is_some_and(|it| !it.fits(len)) {
+            let oldest = self.newest.front().and_then(|id| self.known.get_mut(id));
+            let is_overdue = |it: &&mut Known| now_ms >= it.since_ms + PRE_REPLICATION_TIMEOUT_MS;
+            let Some(oldest) = oldest.filter(is_overdue) else { return false };
+            oldest.kept = None;
+            self.newest.pop_front();
+        }
+        true
+    }
+
+    fn report_unfilled(&mut self) {
+        if let Some(memory) = &mut self.memory {
+            memory.set_unfilled(self.arriving.iter().map(|it| it.len - it.buffer.len()).sum());
+        }
+    }
+
     fn bytes_max(&self) -> usize {
         self.affordable_bytes.unwrap_or(usize::MAX).min(ATTACHMENTS_KEPT_BYTES)
     }
@@ -254,7 +289,11 @@ impl Links {
         self.store.unreferenced_bytes() + queued.unwrap_or(0)
     }
 
-    /// Lets attachments take `room` more bytes. Those that arrive may always take `floor`.
+    pub(crate) fn set_attachment_memory(&mut self, memory: Box<dyn AttachmentMemory>) {
+        self.store.memory = Some(memory);
+    }
+
+    /// Lets attachments take `room` more bytes. Those that arrive may take `floor` if they fit.
     pub(crate) fn limit_attachments(&mut self, room: usize, floor: usize) {
         let kept = self.store.unreferenced_bytes().saturating_add(room);
         self.store.affordable_bytes = Some(kept.max(floor));
@@ -298,7 +337,13 @@ impl Links {
             }
         }
         let ids = attachments.iter().map(|attachment| attachment.id).collect();
-        self.store.handed_out.push(HandedOut { client, ids, since_ms, majority_ms: None });
+        self.store.handed_out.push(HandedOut {
+            client,
+            ids,
+            since_ms,
+            majority_ms: None,
+            is_refused: false,
+        });
         self.hand_on(ring);
         self.complete_pre_replications(ring);
     }
@@ -345,12 +390,16 @@ impl Links {
             // Give the remaining members as long again as the majority took.
             let is_late =
                 it.majority_ms.is_some_and(|ms| now_ms > ms + (ms - it.since_ms).max(100));
-            if awaited > 0 && !is_late {
+            if awaited > 0 && !is_late && !it.is_refused {
                 return true;
             }
             self.broadcast_holders(ring, &it.ids);
             let (stream, connection) = it.client;
-            self.events.push_back(LinkEvent::HandedOut { stream, connection });
+            self.events.push_back(LinkEvent::HandedOut {
+                stream,
+                connection,
+                is_refused: it.is_refused,
+            });
             false
         });
         handed_out.append(&mut self.store.handed_out);
@@ -438,6 +487,9 @@ impl Links {
                 let attachments = &mut self.peers[position].attachments;
                 attachments.has.retain(|id, _| !ids.contains(id));
                 attachments.queue.retain(|(attachment, _)| !ids.contains(&attachment.id));
+                for pending in &mut self.store.handed_out {
+                    pending.is_refused |= pending.ids.iter().any(|id| ids.contains(id));
+                }
                 self.complete_pre_replications(ring);
             }
         }
@@ -516,10 +568,14 @@ impl Links {
         let (from, over) = (peer.id, peer.consensus.open());
         if at == 0 {
             store.arriving.retain(|it| (it.id, it.from) != (id, from));
-            store.shrink_to(store.bytes_max().saturating_sub(len));
+            if !store.admit(len, self.now_ms) {
+                self.report_missing(ring, position, vec![id]);
+                return Ok(());
+            }
             // The kernel allocates the buffer's pages only as they are written.
             let buffer = AlignedVec::with_capacity(len);
             store.arriving.push(Arriving { id, from, over, buffer, len });
+            store.report_unfilled();
         }
         let has_gap = |it: &Arriving| {
             (it.id, it.from) == (id, from) && (it.buffer.len(), it.len) != (at, len)
@@ -539,6 +595,7 @@ impl Links {
     ) -> Result<(), FrameError> {
         let (peer, store) = (&mut self.peers[position], &mut self.store);
         peer.attachments.sent_piece_ms = self.now_ms;
+        store.report_unfilled();
         let found = store.arriving.iter().position(|it| (it.id, it.from) == (id, peer.id));
         let Some(found) = found else { return Ok(()) };
         let buffer = &store.arriving[found].buffer;
@@ -574,6 +631,7 @@ impl Links {
         }
         let Self { store, peers, now_ms, .. } = self;
         store.release_referenced();
+        store.report_unfilled();
         if *now_ms < store.next_scan_ms {
             return;
         }

@@ -42,7 +42,7 @@
 //! there from the ring's buffers, and a large one is received there directly.
 
 mod addresses;
-mod attachments;
+pub(crate) mod attachments;
 mod authentication;
 mod broadcast;
 mod echoes;
@@ -109,10 +109,12 @@ pub(crate) enum LinkEvent {
     Message(Message),
     Finding(MemberId, Finding),
     Usage(UsageBatch),
-    /// This client's attachments have been pre-replicated to all reachable members.
+    /// This client's attachments have been pre-replicated to all reachable members, unless one of
+    /// those has had no memory for them.
     HandedOut {
         stream: Stream,
         connection: Connection,
+        is_refused: bool,
     },
     Snapshot(SnapshotMessage),
     /// The snapshot link broke or was closed by the peer, which aborts all transfers on it. Not

@@ -1,5 +1,7 @@
 //! A request that does not fit into its node gets an error, and harms no client or node.
 
+use std::thread;
+
 use super::budgets::wait_for_ceiling;
 use crate::client::{Value, encode};
 use crate::cluster::{Cluster, Layout};
@@ -118,4 +120,37 @@ fn the_arguments_of_a_lost_write_make_way_for_the_next() {
         next.call("EXISTS lost next") == Value::Integer(1)
     });
     assert!(peak_anonymous_memory(pid) < 256 * MB);
+}
+
+/// Each node has the memory for one or two of them.
+#[test]
+fn large_writes_through_all_nodes_at_once_run_or_are_refused() {
+    let _permit = permit::whole_machine();
+    let value = vec![b'v'; 30_000_000];
+    let set = encode(&[b"SET", b"large", &value]);
+    let transaction = [encode(&[b"MULTI"]), set.clone(), encode(&[b"EXEC"])].concat();
+    for (layout, request, replies) in [(Layout::Split, &set, 1), (Layout::Folded, &transaction, 3)]
+    {
+        let mut cluster = store(layout, 155);
+        thread::scope(|scope| {
+            for mut client in [0, 1, 2].map(|it| cluster.client(it)) {
+                scope.spawn(move || {
+                    client.send(request).unwrap();
+                    let reply = (0..replies).map(|_| client.receive().unwrap()).last().unwrap();
+                    let text = format!("{reply:?}");
+                    assert!(
+                        ["OK", "OOM", "EXECABORT"].iter().any(|it| text.contains(it)),
+                        "{text}"
+                    );
+                });
+            }
+        });
+        let mut client = cluster.client(0);
+        wait::until_true("a write that has the memory to itself", LONG, || {
+            client.call("DEL large");
+            client.call_argv(&[b"SET", b"large", &value]) == Value::ok()
+        });
+        cluster.check_alive();
+        cluster.iter().for_each(|it| assert!(peak_anonymous_memory(it.pid()) < 256 * MB));
+    }
 }

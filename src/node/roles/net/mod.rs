@@ -409,7 +409,9 @@ impl NetRole {
                     self.answer(ring, connection, &reply);
                 }
             }
-            Completion::HandedOut(connection) => self.on_pre_replicated(ring, connection),
+            Completion::HandedOut { connection, is_refused } => {
+                self.on_pre_replicated(ring, connection, is_refused);
+            }
         }
     }
 

@@ -104,7 +104,7 @@ fn a_skipped_reply_stays_skipped_while_its_command_is_held_back() {
     bytes.chunks(1 << 20).for_each(|part| fixture.receive(part));
     assert!(matches!(fixture.to_raft.try_recv(), Ok(ToRaft::Peers(ForPeers::HandOut { .. }))));
     assert_eq!(fixture.client().session.replies, ReplyMode::SkipNext);
-    fixture.role.on_pre_replicated(&mut fixture.ring, fixture.connection);
+    fixture.role.on_pre_replicated(&mut fixture.ring, fixture.connection, false);
     assert_eq!((fixture.client().outstanding, *fixture.client().hold() == Hold::None), (1, true));
     assert_eq!(fixture.client().session.replies, ReplyMode::Skipping);
 }
@@ -138,7 +138,7 @@ fn large_arguments_count_like_other_input() {
     assert_eq!(fixture.client().input_bytes(), 1 << 20);
     fixture.receive(&bytes[1 << 20..]);
     assert!(fixture.client().input_bytes() >= 3 << 20, "it is being pre-replicated");
-    fixture.role.on_pre_replicated(&mut fixture.ring, fixture.connection);
+    fixture.role.on_pre_replicated(&mut fixture.ring, fixture.connection, false);
     assert_eq!(fixture.client().input_bytes(), 0);
     let log = fixture.role.env.shared.observed.log(LogKind::LargeRequest);
     assert!(log.iter().any(|entry| entry.value > 3 << 20), "COMMANDLOG has it");

@@ -71,7 +71,7 @@ impl RaftRole {
 
     pub(super) fn on_data_for_peers(&mut self, ring: &mut Ring, message: ForPeers) {
         match (message, &mut self.member) {
-            (ForPeers::HandOut { client, .. }, None) => self.answers.handed_out(client),
+            (ForPeers::HandOut { client, .. }, None) => self.answers.handed_out(client, false),
             (_, None) => {}
             (ForPeers::HandOut { client, attachments }, Some(member)) => {
                 self.pacing.large_writes.push(client, &attachments);

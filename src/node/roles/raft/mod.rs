@@ -383,10 +383,10 @@ impl RaftRole {
                 }
                 LinkEvent::Finding(id, finding) => findings.push((id, finding)),
                 LinkEvent::Usage(batch) => self.usage.incoming.push(batch),
-                LinkEvent::HandedOut { stream, connection } => {
+                LinkEvent::HandedOut { stream, connection, is_refused } => {
                     let client = ClientHandle { stream, connection };
                     self.pacing.large_writes.on_pre_replicated(client, now_ms);
-                    self.answers.handed_out(client);
+                    self.answers.handed_out(client, is_refused);
                 }
                 LinkEvent::Snapshot(message) => {
                     member.on_snapshot_message(ring, &self.apply, message, now_ms);

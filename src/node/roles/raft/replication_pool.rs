@@ -14,7 +14,9 @@ use super::compaction::LogBudget;
 use super::member::MemberState;
 use crate::base::limits::{APPLY_LAG_MAX, SNAPSHOT_WINDOW_BYTES};
 use crate::engine::base::pools::Pool::Replication;
+use crate::net::peer::attachments::AttachmentMemory;
 use crate::net::ring::Ring;
+use crate::node::memory::gauge::Unfilled;
 use crate::node::memory::{Bound, Charge, Expendable, Ledger};
 use crate::node::shared::Shared;
 use crate::node::shared::mail::{Mailbox, SnapshotOrder, ToApply};
@@ -83,6 +85,28 @@ impl ReplicationPool {
         self.log_bytes_max = ledger.kept_below(Expendable::Log, raft.log_bytes(), 0);
         links.limit_attachments(ledger.room(Replication), pools.attachments_floor());
         outgoing.is_exhausted = shared.raft.is_memory_exhausted.load(Relaxed);
+    }
+}
+
+/// Lets a peer's attachments take any memory that is safe, since their entry may be committed.
+pub(super) struct ArrivingAttachments {
+    ledger: Arc<Ledger>,
+    unfilled: Unfilled,
+}
+
+impl ArrivingAttachments {
+    pub(crate) fn new(ledger: &Arc<Ledger>) -> Self {
+        Self { ledger: Arc::clone(ledger), unfilled: Unfilled::default() }
+    }
+}
+
+impl AttachmentMemory for ArrivingAttachments {
+    fn fits(&self, bytes: usize) -> bool {
+        self.ledger.make_room(bytes, Bound::Limit)
+    }
+
+    fn set_unfilled(&mut self, bytes: usize) {
+        self.unfilled.set(bytes);
     }
 }
 

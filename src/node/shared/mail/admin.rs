@@ -51,9 +51,10 @@ impl Answers {
         Self { nets, configurations: Vec::new(), transfers: Vec::new(), joins: Vec::new() }
     }
 
-    /// Tells the net role that this client's attachments have been pre-replicated.
-    pub(crate) fn handed_out(&self, client: ClientHandle) {
-        self.nets[usize::from(client.stream)].send(Completion::HandedOut(client.connection));
+    /// Tells the net role that the pre-replication of this client's attachments has ended.
+    pub(crate) fn handed_out(&self, client: ClientHandle, is_refused: bool) {
+        self.nets[usize::from(client.stream)]
+            .send(Completion::HandedOut { connection: client.connection, is_refused });
     }
 
     pub(crate) fn await_configuration(&mut self, admin: Admin, index: Index, awaited: Awaited) {

@@ -129,8 +129,8 @@ pub(crate) enum Completion {
     Report { connection: Connection, raft: Box<RaftReport>, engine: Box<EngineReport> },
     /// MIGRATE has sent its keys to the other server.
     Migrated { connection: Connection, sent: Sent },
-    /// All reachable members have this client's attachments.
-    HandedOut(Connection),
+    /// All reachable members have this client's attachments, or one has no memory for them.
+    HandedOut { connection: Connection, is_refused: bool },
 }
 
 /// Connections to adopt, feed, move or close.

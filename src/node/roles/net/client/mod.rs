@@ -25,6 +25,7 @@ use crate::engine::command::batch::Caller;
 use crate::net::resp::{Authentication, Limits, ParseState};
 use crate::net::ring::{Connection, Ring};
 use crate::node::memory::sockets::ReceiveBuffer;
+use crate::node::roles::net::memory::attachments::PreReplication;
 use crate::node::shared::session::Session;
 use crate::numbers::{Millis, Ticket};
 
@@ -90,8 +91,7 @@ pub(crate) struct Client {
     pub(crate) is_redirected: bool,
     /// The last pass in which it had a write.
     pub(crate) last_write: Ticket,
-    /// The other members already have the attachments of the next command.
-    pub(crate) is_pre_replicated: bool,
+    pub(crate) pre_replication: PreReplication,
     /// The number of its steps in passes that are not answered yet.
     pub(crate) outstanding: u32,
     /// The last pass in which it had independent reads, and the number of their steps.
@@ -247,7 +247,7 @@ impl Client {
             refusal: None,
             is_redirected: false,
             last_write: Ticket::default(),
-            is_pre_replicated: false,
+            pre_replication: PreReplication::Due,
             outstanding: 0,
             independent: Default::default(),
             window: PipelineWindow::default(),

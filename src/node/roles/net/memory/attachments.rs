@@ -9,6 +9,7 @@ use std::ops::Range;
 use crate::base::attachment::{ATTACHED_LEN_MIN, Attachment, AttachmentId};
 use crate::base::limits::{FRAME_BYTES_MAX, PRE_REPLICATION_BYTES_MIN};
 use crate::base::shared_bytes::STORED_IN_PLACE_LEN_MIN;
+use crate::engine::base::error::CommandError;
 use crate::engine::base::heap::allocated;
 use crate::node::roles::net::client::Client;
 use crate::node::roles::net::client::partial_argument::{CRLF_BYTES, PartialArgument};
@@ -88,13 +89,20 @@ pub(crate) fn withdraw(client: &mut Client, pass: &mut Pass) {
     }
 }
 
+/// What has become of the attachments of a client's next command.
+#[derive(Clone, Copy)]
+pub(crate) enum PreReplication {
+    Due,
+    Done,
+    Refused,
+}
+
 /// Pre-replicates the attachments of a command, if it needs that.
 pub(crate) fn pre_replicate_command(client: &Client, request: Request<'_>, env: &Env) -> Verdict {
     let is_needed = client.parse.long_bytes() >= PRE_REPLICATION_BYTES_MIN
         && request.spec.writes(request.argv.get(1))
-        && !client.is_plain()
-        && !client.is_pre_replicated;
-    if is_needed { Err(pre_replicate(client, client.parse.long(), env).into()) } else { Ok(()) }
+        && !client.is_plain();
+    if is_needed { pre_replicate(client, client.parse.long(), env) } else { Ok(()) }
 }
 
 /// Pre-replicates the attachments of a transaction, if EXEC needs that.
@@ -103,21 +111,28 @@ pub(crate) fn pre_replicate_transaction(client: &mut Client, env: &Env) -> Verdi
     let is_needed = (queued.writes || client.session.watches)
         && queued.commands.attached_bytes() >= PRE_REPLICATION_BYTES_MIN
         && !queued.aborted
-        && !client.is_plain()
-        && !std::mem::take(&mut client.is_pre_replicated);
-    if is_needed {
-        let attached = queued.commands.attached().to_vec();
-        return Err(pre_replicate(client, attached, env).into());
+        && !client.is_plain();
+    if !is_needed {
+        return Ok(());
     }
-    Ok(())
+    let verdict = pre_replicate(client, queued.commands.attached().to_vec(), env);
+    client.pre_replication = PreReplication::Due;
+    verdict
 }
 
-/// Has the raft role send the attachments to the other members.
-fn pre_replicate(client: &Client, attachments: Vec<Attachment>, env: &Env) -> Reason {
-    env.mailboxes
-        .raft
-        .send(ForPeers::HandOut { client: env.handle(client.connection), attachments });
-    Reason::PreReplication
+/// Has the raft role send the attachments to the other members, unless it has already.
+fn pre_replicate(client: &Client, attachments: Vec<Attachment>, env: &Env) -> Verdict {
+    const REFUSED: &str = "OOM the request is too large for the free memory of another node, and \
+                           did not run. Split it up.";
+    match client.pre_replication {
+        PreReplication::Done => Ok(()),
+        PreReplication::Refused => Err(CommandError::text(REFUSED).into()),
+        PreReplication::Due => {
+            let client = env.handle(client.connection);
+            env.mailboxes.raft.send(ForPeers::HandOut { client, attachments });
+            Err(Reason::PreReplication.into())
+        }
+    }
 }
 
 #[test]

@@ -17,6 +17,7 @@ use crate::node::roles::net::client::Client;
 use crate::node::roles::net::client::partial_argument::CRLF_BYTES;
 use crate::node::roles::net::client::waits::{Cause, Hold, Reason, Recheck, Waiter};
 use crate::node::roles::net::gate::wake::Wake;
+use crate::node::roles::net::memory::attachments::PreReplication;
 use crate::node::roles::net::memory::grants::Need;
 use crate::node::roles::net::memory::{attachments, read_ahead};
 use crate::numbers::Millis;
@@ -235,10 +236,16 @@ impl NetRole {
         }
     }
 
-    /// The other members have received the attachments of this client's next command.
-    pub(crate) fn on_pre_replicated(&mut self, ring: &mut Ring, connection: Connection) {
+    /// The other members have taken or refused the attachments of this client's next command.
+    pub(crate) fn on_pre_replicated(
+        &mut self,
+        ring: &mut Ring,
+        connection: Connection,
+        is_refused: bool,
+    ) {
         let Some(client) = self.clients.get_mut(connection) else { return };
-        client.is_pre_replicated = true;
+        client.pre_replication =
+            if is_refused { PreReplication::Refused } else { PreReplication::Done };
         self.release(ring, connection, &Hold::PreReplication);
     }
 

@@ -24,6 +24,7 @@ use crate::node::roles::net::client::verdict::{Halt, Request};
 use crate::node::roles::net::client::waits::{Hold, Reason};
 use crate::node::roles::net::client::{Client, Closing};
 use crate::node::roles::net::gate::{self, Action};
+use crate::node::roles::net::memory::attachments::PreReplication;
 use crate::node::roles::net::memory::pool::ADMITTED_BYTES_MIN;
 use crate::node::roles::net::memory::{request_size, sealing};
 use crate::node::shared::session::{ListenerKind, ReplyMode};
@@ -325,7 +326,7 @@ impl NetRole {
             Err(Halt::Wait(reason)) => return Err(reason),
             Err(Halt::Refuse(refusal)) => self.refuse(ring, client, request, refusal),
         }
-        client.is_pre_replicated = false;
+        client.pre_replication = PreReplication::Due;
         Ok(())
     }
 
