@@ -56,7 +56,8 @@ const LEVEL_AT: usize = PREFIX_BYTES - 4;
 const HEADER_BYTES: usize = 112;
 
 /// The most memory reserved as soon as a frame's length is known, so that a typical frame is copied
-/// only once. Larger frames grow as their bytes arrive.
+/// only once. Larger frames grow as their bytes arrive, unless they are
+/// [admitted](FrameReader::admit).
 const RESERVED_BYTES_MAX: usize = 4 << 20;
 
 const MAGIC: u32 = u32::from_le_bytes(*b"MfP1");
@@ -564,6 +565,8 @@ pub struct FrameReader {
     buffer: AlignedVec,
     /// The frame's length in bytes, once the prefix has been read.
     wanted: Option<usize>,
+    /// The bytes that are left of a frame that has not been admitted.
+    skipped: usize,
     expected: Expected,
 }
 
@@ -577,7 +580,7 @@ enum Expected {
 impl FrameReader {
     /// Creates a reader for a link whose peer has already sent its hello.
     pub fn for_frames() -> Self {
-        Self { buffer: AlignedVec::new(), wanted: None, expected: Expected::Anything }
+        Self { buffer: AlignedVec::new(), wanted: None, skipped: 0, expected: Expected::Anything }
     }
 
     /// Creates a reader for a connection that has not sent its hello yet.
@@ -587,6 +590,10 @@ impl FrameReader {
 
     /// Consumes bytes from `input` until a frame is complete or the input runs out.
     pub fn read(&mut self, input: &mut &[u8]) -> Result<Option<AlignedVec>, FrameError> {
+        if self.skipped > 0 {
+            let count = self.skipped.min(input.len());
+            (self.skipped, *input) = (self.skipped - count, &input[count..]);
+        }
         let Some(wanted) = self.fill_prefix(input)? else { return Ok(None) };
         self.take(input, wanted);
         if self.buffer.len() < wanted {
@@ -596,9 +603,23 @@ impl FrameReader {
         Ok(Some(std::mem::take(&mut self.buffer)))
     }
 
+    /// If the partial frame would outgrow its buffer, allocates all of it, or skips it unless that
+    /// many bytes `fit`.
+    #[inline]
+    pub(crate) fn admit(&mut self, fit: impl FnOnce(usize) -> bool) {
+        let Some(wanted) = self.wanted.filter(|it| *it > self.buffer.capacity()) else { return };
+        let received = std::mem::take(&mut self.buffer);
+        if fit(wanted) {
+            self.buffer.reserve_exact(wanted);
+            self.buffer.extend_from_slice(&received);
+        } else {
+            (self.wanted, self.skipped) = (None, wanted - received.len());
+        }
+    }
+
     /// Whether no part of the next frame has been read.
     pub(crate) fn is_between_frames(&self) -> bool {
-        self.wanted.is_none() && self.buffer.is_empty()
+        self.wanted.is_none() && self.buffer.is_empty() && self.skipped == 0
     }
 
     /// The partial frame and the number of bytes that it lacks, once its length is known. The

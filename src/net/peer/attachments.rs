@@ -49,7 +49,7 @@ pub(super) const PRE_REPLICATION_TIMEOUT_MS: Millis = 2000;
 /// Interval between scans for attachments that are no longer needed.
 const SCAN_INTERVAL_MS: Millis = 1000;
 
-/// The memory of the node, as far as arriving attachments need it.
+/// The memory of the node, as far as arriving attachments and large frames need it.
 pub(crate) trait AttachmentMemory {
     /// Whether a new buffer of this size fits.
     fn fits(&self, bytes: usize) -> bool;
@@ -232,10 +232,14 @@ impl AttachmentStore {
         self.arriving.iter_mut().find(|it| (it.id, it.from) == (id, from)).map(|it| &mut it.buffer)
     }
 
+    pub(super) fn fits(&self, bytes: usize) -> bool {
+        self.memory.as_ref().is_none_or(|it| it.fits(bytes))
+    }
+
     /// Whether an attachment of this size may arrive. Those whose entry is overdue make way for it.
     fn admit(&mut self, len: usize, now_ms: Millis) -> bool {
         self.shrink_to(self.bytes_max().saturating_sub(len));
-        while self.memory.as_ref().is_some_and(|it| !it.fits(len)) {
+        while !self.fits(len) {
             let oldest = self.newest.front().and_then(|id| self.known.get_mut(id));
             let is_overdue = |it: &&mut Known| now_ms >= it.since_ms + PRE_REPLICATION_TIMEOUT_MS;
             let Some(oldest) = oldest.filter(is_overdue) else { return false };

@@ -291,6 +291,14 @@ impl Link {
         matches!(&self.state, State::Open { reader, .. } if reader.is_between_frames())
     }
 
+    /// See [`FrameReader::admit`].
+    #[inline]
+    pub(super) fn admit_frame(&mut self, fit: impl FnOnce(usize) -> bool) {
+        if let State::Open { reader, .. } = &mut self.state {
+            reader.admit(fit);
+        }
+    }
+
     /// Receives the rest of a large frame directly into its buffer. Returns the frame if that
     /// completes it.
     pub(super) fn receive_rest(

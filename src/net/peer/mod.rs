@@ -506,7 +506,12 @@ impl Links {
         if purpose == Purpose::Consensus && self.peers[position].attachments.is_inside_piece() {
             return Ok(self.receive_rest_of_piece(ring, position, connection)?);
         }
-        let frame = self.peers[position].link_mut(purpose).receive_rest(ring)?;
+        let link = self.peers[position].link_mut(purpose);
+        if purpose == Purpose::Consensus {
+            // Only entries and forwarded batches are this large, and Raft sends those again.
+            link.admit_frame(|bytes| self.store.fits(bytes));
+        }
+        let frame = link.receive_rest(ring)?;
         frame.map_or(Ok(()), |frame| self.on_frame(ring, position, purpose, frame))
     }
 

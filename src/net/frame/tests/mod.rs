@@ -236,3 +236,27 @@ fn more_entries_than_a_request_may_have_are_refused() {
     let one_more = APPEND_ENTRIES_MAX + 1;
     assert_eq!(request(one_more), Err(FrameError::TooManyEntries(one_more)));
 }
+
+#[test]
+fn a_large_frame_is_allocated_once_or_skipped() {
+    let mut large = AlignedVec::new();
+    large.resize(2 * RESERVED_BYTES_MAX, 7);
+    let forward = Body::Forward { stream: 0, seq: Seq(1), payload: Payload::new(large) };
+    let [large, small] =
+        [forward, Body::TimeoutNow].map(|body| flatten(&encode_message(11, message(body))));
+    let bytes = [&large[..], &small, &large, &small].concat();
+    for (fits, expected) in [(true, [&large, &small].repeat(2)), (false, vec![&small; 2])] {
+        let (mut reader, mut frames, mut asked) = (FrameReader::for_frames(), vec![], vec![]);
+        for mut input in bytes.chunks(100_001) {
+            while let Some(frame) = reader.read(&mut input).unwrap() {
+                frames.push(frame);
+            }
+            reader.admit(|bytes| {
+                asked.push(bytes);
+                fits
+            });
+        }
+        assert!(frames.iter().map(|it| &it[..]).eq(expected.iter().map(|it| &it[..])), "{fits}");
+        assert!(asked == [large.len(); 2] && reader.is_between_frames(), "{asked:?}");
+    }
+}
