@@ -50,7 +50,7 @@ pub(super) const PRE_REPLICATION_TIMEOUT_MS: Millis = 2000;
 const SCAN_INTERVAL_MS: Millis = 1000;
 
 /// The memory of the node, as far as arriving attachments and large frames need it.
-pub(crate) trait AttachmentMemory {
+pub(crate) trait ArrivalMemory {
     /// Whether a new buffer of this size fits.
     fn fits(&self, bytes: usize) -> bool;
 
@@ -72,7 +72,9 @@ pub(super) struct AttachmentStore {
     /// What the node's memory allows it to keep, and to queue for one peer, if that is known.
     affordable_bytes: Option<usize>,
     queued_bytes_max: Option<usize>,
-    memory: Option<Box<dyn AttachmentMemory>>,
+    memory: Option<Box<dyn ArrivalMemory>>,
+    /// What is yet to arrive of large frames.
+    pub(super) missing_frame_bytes: usize,
 }
 
 struct Known {
@@ -251,7 +253,8 @@ impl AttachmentStore {
 
     fn report_unfilled(&mut self) {
         if let Some(memory) = &mut self.memory {
-            memory.set_unfilled(self.arriving.iter().map(|it| it.len - it.buffer.len()).sum());
+            let missing: usize = self.arriving.iter().map(|it| it.len - it.buffer.len()).sum();
+            memory.set_unfilled(missing + self.missing_frame_bytes);
         }
     }
 
@@ -293,8 +296,15 @@ impl Links {
         self.store.unreferenced_bytes() + queued.unwrap_or(0)
     }
 
-    pub(crate) fn set_attachment_memory(&mut self, memory: Box<dyn AttachmentMemory>) {
+    pub(crate) fn set_memory(&mut self, memory: Box<dyn ArrivalMemory>) {
         self.store.memory = Some(memory);
+    }
+
+    /// Tells the node's memory how much of the large frames is yet to arrive.
+    pub(super) fn report_partial_frames(&mut self) {
+        let missing = self.peers.iter_mut().map(|peer| peer.consensus.missing_of_long_frame());
+        self.store.missing_frame_bytes = missing.sum();
+        self.store.report_unfilled();
     }
 
     /// Lets attachments take `room` more bytes. Those that arrive may take `floor` if they fit.
@@ -633,9 +643,9 @@ impl Links {
         if !self.store.handed_out.is_empty() {
             self.complete_pre_replications(ring);
         }
+        self.report_partial_frames();
         let Self { store, peers, now_ms, .. } = self;
         store.release_referenced();
-        store.report_unfilled();
         if *now_ms < store.next_scan_ms {
             return;
         }

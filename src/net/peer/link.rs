@@ -315,14 +315,19 @@ impl Link {
         }
     }
 
+    /// The bytes that are yet to arrive of the partial frame, if that is long.
+    #[inline]
+    pub(super) fn missing_of_long_frame(&mut self) -> usize {
+        let State::Open { reader, .. } = &mut self.state else { return 0 };
+        let partial = reader.partial();
+        let long = partial.filter(|(frame, missing)| frame.len() + missing >= LONG_FRAME_BYTES_MIN);
+        long.map_or(0, |(_, missing)| missing)
+    }
+
     /// Whether a long frame is arriving and has just made progress, for up to [`BUSY_MS_MAX`].
     pub(super) fn is_receiving_long_frame(&mut self, awake_ms: Millis) -> bool {
-        let partial = match &mut self.state {
-            State::Open { reader, .. } => reader.partial(),
-            _ => None,
-        };
-        let long = partial.filter(|(frame, missing)| frame.len() + missing >= LONG_FRAME_BYTES_MIN);
-        self.long_frame_since_ms = long.map(|_| self.long_frame_since_ms.unwrap_or(awake_ms));
+        let is_long = self.missing_of_long_frame() > 0;
+        self.long_frame_since_ms = is_long.then(|| self.long_frame_since_ms.unwrap_or(awake_ms));
         self.long_frame_since_ms.is_some_and(|since_ms| awake_ms < since_ms + BUSY_MS_MAX)
             && self.silence_ms(awake_ms) == 0
     }

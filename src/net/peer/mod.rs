@@ -512,6 +512,9 @@ impl Links {
             link.admit_frame(|bytes| self.store.fits(bytes));
         }
         let frame = link.receive_rest(ring)?;
+        if link.missing_of_long_frame() + self.store.missing_frame_bytes > 0 {
+            self.report_partial_frames();
+        }
         frame.map_or(Ok(()), |frame| self.on_frame(ring, position, purpose, frame))
     }
 

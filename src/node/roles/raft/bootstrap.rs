@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::member::MemberState;
-use super::replication_pool::ArrivingAttachments;
+use super::replication_pool::Arrivals;
 use super::{RaftRole, applied_index, upgrade};
 use crate::base::limits::{REDIAL_MS_MAX, REDIAL_MS_USUAL};
 use crate::net::peer::{Identity, Links};
@@ -233,7 +233,7 @@ impl RaftRole {
             peer_address: self.shared.identity.peer_address.clone(),
         };
         let mut links = Links::new(identity, self.settings.reconnect_ms);
-        links.set_attachment_memory(Box::new(ArrivingAttachments::new(&self.shared.ledger)));
+        links.set_memory(Box::new(Arrivals::new(&self.shared.ledger)));
         links.set_election_timeout(self.settings.raft.election_timeout_ms);
         links.set_password(Credentials::of(&self.live).password);
         links.lock_with(self.live.locks.clone());

@@ -14,7 +14,7 @@ use super::compaction::LogBudget;
 use super::member::MemberState;
 use crate::base::limits::{APPLY_LAG_MAX, SNAPSHOT_WINDOW_BYTES};
 use crate::engine::base::pools::Pool::Replication;
-use crate::net::peer::attachments::AttachmentMemory;
+use crate::net::peer::attachments::ArrivalMemory;
 use crate::net::ring::Ring;
 use crate::node::memory::gauge::Unfilled;
 use crate::node::memory::{Bound, Charge, Expendable, Ledger};
@@ -88,19 +88,19 @@ impl ReplicationPool {
     }
 }
 
-/// Lets a peer's attachments take any memory that is safe, since their entry may be committed.
-pub(super) struct ArrivingAttachments {
+/// Lets attachments and large frames take any memory that is safe: their entry may be committed.
+pub(super) struct Arrivals {
     ledger: Arc<Ledger>,
     unfilled: Unfilled,
 }
 
-impl ArrivingAttachments {
+impl Arrivals {
     pub(crate) fn new(ledger: &Arc<Ledger>) -> Self {
         Self { ledger: Arc::clone(ledger), unfilled: Unfilled::default() }
     }
 }
 
-impl AttachmentMemory for ArrivingAttachments {
+impl ArrivalMemory for Arrivals {
     fn fits(&self, bytes: usize) -> bool {
         self.ledger.make_room(bytes, Bound::Limit)
     }
