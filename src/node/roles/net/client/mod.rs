@@ -25,7 +25,6 @@ use crate::engine::command::batch::Caller;
 use crate::net::resp::{Authentication, Limits, ParseState};
 use crate::net::ring::{Connection, Ring};
 use crate::node::memory::sockets::ReceiveBuffer;
-use crate::node::roles::net::memory::attachments::PreReplication;
 use crate::node::shared::session::Session;
 use crate::numbers::{Millis, Ticket};
 
@@ -37,7 +36,7 @@ use self::partial_argument::{CRLF_BYTES, PartialArgument};
 use self::pending_exec::PendingExec;
 use self::pipeline::PipelineWindow;
 use self::plain::{Numbering, PlainClient, RemoteSession};
-use self::waits::{Cause, Hold, HoldState};
+use self::waits::{Cause, Hold, HoldState, PreReplication};
 use super::env::Env;
 
 /// The memory of an idle connection, including its entries in the tables of the ring and the roles.

@@ -44,6 +44,14 @@ pub(crate) enum Hold {
     Queued(Cause),
 }
 
+/// What has become of the attachments of a client's next command.
+#[derive(Clone, Copy)]
+pub(crate) enum PreReplication {
+    Due,
+    Done,
+    Refused,
+}
+
 /// A [`Hold`] that other modules cannot assign.
 #[derive(Default)]
 pub(crate) struct HoldState(Hold);

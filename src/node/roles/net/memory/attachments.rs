@@ -14,7 +14,7 @@ use crate::engine::base::heap::allocated;
 use crate::node::roles::net::client::Client;
 use crate::node::roles::net::client::partial_argument::{CRLF_BYTES, PartialArgument};
 use crate::node::roles::net::client::verdict::{Request, Verdict};
-use crate::node::roles::net::client::waits::Reason;
+use crate::node::roles::net::client::waits::{PreReplication, Reason};
 use crate::node::roles::net::env::Env;
 use crate::node::roles::net::pass::Pass;
 use crate::node::shared::mail::ForPeers;
@@ -87,14 +87,6 @@ pub(crate) fn withdraw(client: &mut Client, pass: &mut Pass) {
     if let Some(transaction) = &mut client.session.transaction {
         transaction.commands.offer(Vec::new());
     }
-}
-
-/// What has become of the attachments of a client's next command.
-#[derive(Clone, Copy)]
-pub(crate) enum PreReplication {
-    Due,
-    Done,
-    Refused,
 }
 
 /// Pre-replicates the attachments of a command, if it needs that.

@@ -15,9 +15,10 @@ use crate::net::ring::{AHEAD_BYTES_MAX, Connection, Ring};
 use crate::node::roles::net::NetRole;
 use crate::node::roles::net::client::Client;
 use crate::node::roles::net::client::partial_argument::CRLF_BYTES;
-use crate::node::roles::net::client::waits::{Cause, Hold, Reason, Recheck, Waiter};
+use crate::node::roles::net::client::waits::{
+    Cause, Hold, PreReplication, Reason, Recheck, Waiter,
+};
 use crate::node::roles::net::gate::wake::Wake;
-use crate::node::roles::net::memory::attachments::PreReplication;
 use crate::node::roles::net::memory::grants::Need;
 use crate::node::roles::net::memory::{attachments, read_ahead};
 use crate::numbers::Millis;

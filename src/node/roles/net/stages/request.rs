@@ -21,10 +21,9 @@ use crate::net::resp::{Arguments, Limits, ParseState, Parsed, ProtocolError, par
 use crate::net::ring::{Connection, Ring};
 use crate::node::roles::net::NetRole;
 use crate::node::roles::net::client::verdict::{Halt, Request};
-use crate::node::roles::net::client::waits::{Hold, Reason};
+use crate::node::roles::net::client::waits::{Hold, PreReplication, Reason};
 use crate::node::roles::net::client::{Client, Closing};
 use crate::node::roles::net::gate::{self, Action};
-use crate::node::roles::net::memory::attachments::PreReplication;
 use crate::node::roles::net::memory::pool::ADMITTED_BYTES_MIN;
 use crate::node::roles::net::memory::{request_size, sealing};
 use crate::node::shared::session::{ListenerKind, ReplyMode};
