@@ -33,8 +33,7 @@ pub enum CommandError {
     )]
     ReplyTooLarge,
     #[error(
-        "OOM the request is too large for the free memory of this node, and did not run. Split it \
-         up."
+        "OOM the request is too large for the free memory of a node, and did not run. Split it up."
     )]
     RequestTooLarge,
     #[error("ERR internal error: the command panicked. See the server log, and please report it.")]

@@ -114,11 +114,9 @@ pub(crate) fn pre_replicate_transaction(client: &mut Client, env: &Env) -> Verdi
 
 /// Has the raft role send the attachments to the other members, unless it has already.
 fn pre_replicate(client: &Client, attachments: Vec<Attachment>, env: &Env) -> Verdict {
-    const REFUSED: &str = "OOM the request is too large for the free memory of another node, and \
-                           did not run. Split it up.";
     match client.pre_replication {
         PreReplication::Done => Ok(()),
-        PreReplication::Refused => Err(CommandError::text(REFUSED).into()),
+        PreReplication::Refused => Err(CommandError::RequestTooLarge.into()),
         PreReplication::Due => {
             let client = env.handle(client.connection);
             env.mailboxes.raft.send(ForPeers::HandOut { client, attachments });
