@@ -42,6 +42,10 @@ struct HeldBatch {
 pub(crate) struct Flow {
     /// Every responsive voter must have acknowledged the log up to this index.
     hold_below: Index,
+    /// If set, `hold_below` follows the end of the log at this distance in bytes.
+    lag_max: Option<usize>,
+    /// The batches that have been appended since it last did.
+    unmeasured_bytes: usize,
     held: VecDeque<HeldBatch>,
     limiter: Option<Limiter>,
     is_paused: bool,
@@ -58,6 +62,8 @@ impl Flow {
     /// Drops the held batches. Their origins resend them to the next leader.
     pub(crate) fn forget_held(&mut self) {
         self.held.clear();
+        // The log may be truncated before this member leads again.
+        self.unmeasured_bytes = self.lag_max.unwrap_or(0);
     }
 }
 
@@ -67,6 +73,20 @@ impl Raft {
     pub fn hold_below(&mut self, index: Index) {
         self.dirty |= index < self.flow.hold_below;
         self.flow.hold_below = index;
+    }
+
+    /// Makes the leader [hold](Self::hold_below) batches while a responsive voter lacks more than
+    /// this much of the log. A burst exceeds that by at most an eighth and one batch.
+    pub(crate) fn limit_lag(&mut self, bytes: usize) {
+        self.flow.lag_max = Some(bytes);
+    }
+
+    /// The index that all voters for which flow control waits have acknowledged. Later entries must
+    /// stay in the log even beyond its budget, since a single one may exceed that.
+    pub(crate) fn awaited_index(&self) -> Index {
+        let Role::Leader(leader) = &self.role else { return self.log.last_index() };
+        let awaited = leader.peers.iter().filter(|peer| self.is_awaited(peer));
+        awaited.map(|peer| peer.match_index).min().unwrap_or(self.log.last_index())
     }
 
     /// Makes the leader hold all batches, or ends that.
@@ -105,26 +125,38 @@ impl Raft {
         self.flow.is_paused || leader.peers.iter().any(|peer| self.is_held_by(peer))
     }
 
+    /// Like [`Self::is_held`], after the latest batches.
+    fn must_hold(&mut self) -> bool {
+        if let Some(bytes) = self.flow.lag_max.filter(|it| self.flow.unmeasured_bytes >= it / 8) {
+            (self.flow.hold_below, self.flow.unmeasured_bytes) = (self.index_before_tail(bytes), 0);
+        }
+        self.is_held()
+    }
+
     fn is_held_by(&self, peer: &Progress) -> bool {
+        self.is_beyond_lag_limit(peer) && self.is_awaited(peer)
+    }
+
+    fn is_awaited(&self, peer: &Progress) -> bool {
         let timeout_ms = self.config.election_timeout_ms;
         let is_recent = |ms: Millis| ms + timeout_ms > self.now.monotonic_ms;
         // A follower that has no room drops entries, and is probed before it is known to be busy.
-        let follows = || match peer.state {
+        let follows = match peer.state {
             ProgressState::Replicate => true,
             ProgressState::Probe { .. } => {
                 !peer.is_cut_off && peer.match_index >= self.log.snapshot_index()
             }
             ProgressState::Snapshot => false,
         };
-        let is_awaited = || match peer.is_busy {
+        let is_responsive = match peer.is_busy {
             true => peer.state != ProgressState::Snapshot && peer.alive_ms.is_some_and(is_recent),
             false => {
-                follows()
+                follows
                     && peer.last_heard_ms.is_some_and(is_recent)
                     && self.slowness(peer.id) < Slowness::Unawaited
             }
         };
-        self.is_beyond_lag_limit(peer) && is_awaited() && self.configuration().is_voter(peer.id)
+        is_responsive && self.configuration().is_voter(peer.id)
     }
 
     /// Whether `peer` is to blame that batches have to wait: a quorum, which has `reached`, would
@@ -162,15 +194,23 @@ impl Raft {
         seq: Seq,
         payload: Payload,
     ) {
-        if self.flow.held.is_empty()
-            && !self.is_held()
-            && self.flow.admit((origin, stream), &payload)
-        {
-            self.append(EntryBody::Batch { origin, stream, seq, payload });
+        let may_pass = self.flow.held.is_empty()
+            && !self.must_hold()
+            && self.flow.admit((origin, stream), &payload);
+        let batch = HeldBatch { origin, stream, seq, payload };
+        if may_pass {
+            self.append_batch(batch);
         } else {
             self.dirty = true;
-            self.flow.held.push_back(HeldBatch { origin, stream, seq, payload });
+            self.flow.held.push_back(batch);
         }
+    }
+
+    fn append_batch(&mut self, HeldBatch { origin, stream, seq, payload }: HeldBatch) {
+        if self.flow.lag_max.is_some() {
+            self.flow.unmeasured_bytes += payload.weight() + ENTRY_HEADER_BYTES;
+        }
+        self.append(EntryBody::Batch { origin, stream, seq, payload });
     }
 
     /// The last sequence number of a proposal queue that has been appended or is being held.
@@ -180,25 +220,26 @@ impl Raft {
         last.map_or_else(|| self.watermarks.get(origin, stream), |batch| batch.seq)
     }
 
-    /// Appends the held batches that the allowance covers, once all voters have caught up.
+    /// Appends the held batches that the allowance covers, for as long as the voters keep up.
     pub(super) fn release_held(&mut self) {
-        if self.flow.held.is_empty() || !self.accepts_proposals() || self.is_held() {
+        if self.flow.held.is_empty() || !self.accepts_proposals() || self.must_hold() {
             return;
         }
         let mut blocked = Vec::new();
         for batch in std::mem::take(&mut self.flow.held) {
             let queue = (batch.origin, batch.stream);
-            if !blocked.contains(&queue) && !self.flow.admit(queue, &batch.payload) {
+            if !blocked.contains(&queue)
+                && (self.must_hold() || !self.flow.admit(queue, &batch.payload))
+            {
                 blocked.push(queue);
             }
             if blocked.contains(&queue) {
                 self.flow.held.push_back(batch);
                 continue;
             }
-            let HeldBatch { origin, stream, seq, payload } = batch;
             // A member that has since been removed has no watermarks left to deduplicate against.
-            if self.configuration().member(origin).is_some() {
-                self.append(EntryBody::Batch { origin, stream, seq, payload });
+            if self.configuration().member(batch.origin).is_some() {
+                self.append_batch(batch);
             }
         }
     }

@@ -1,4 +1,5 @@
 use crate::raft::message::Body;
+use crate::raft::slow::Slowness;
 use crate::raft::testing::{
     T, accepted, at, configuration, message, pass, payload, sent_to, settled_leader, tick_at,
 };
@@ -42,6 +43,22 @@ fn batches_wait_for_the_slowest_voter_and_keep_their_order() {
         other => panic!("{other:?}"),
     };
     assert_eq!([13, 14, 15].map(batch), [(2, 2), (2, 3), (1, 1)]);
+}
+
+#[test]
+fn a_burst_stops_at_the_lag_limit_and_its_entries_are_kept_for_the_slowest_voter() {
+    let mut raft = three();
+    raft.limit_lag(1);
+    (1..=3).for_each(|seq| _ = pass(&mut raft, message(2, 1, 2, forward(seq))));
+    for index in 12..=14 {
+        pass(&mut raft, message(2, 1, 2, accepted(index, 0)));
+        assert_eq!((last_index(&raft), raft.awaited_index()), (index, Index(index - 1)));
+        pass(&mut raft, message(3, 1, 2, accepted(index, 0)));
+    }
+    pass(&mut raft, message(2, 1, 2, forward(4)));
+    pass(&mut raft, message(2, 1, 2, accepted(15, 0)));
+    raft.set_slow_members(vec![(MemberId(3), Slowness::Unawaited)]);
+    assert_eq!(raft.awaited_index(), Index(15));
 }
 
 #[test]

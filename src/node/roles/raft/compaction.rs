@@ -32,6 +32,12 @@ impl LogBudget {
         Self { bytes, entries }
     }
 
+    /// How far a voter may lag before the leader holds batches: half of what compaction leaves. It
+    /// then needs no snapshot, even after a change of leader.
+    pub(crate) fn lag_bytes(self) -> usize {
+        self.share().bytes / 2
+    }
+
     /// The part of this budget that compaction leaves in the log.
     pub(crate) fn share(self) -> Self {
         Self {
@@ -44,10 +50,11 @@ impl LogBudget {
 pub(super) struct Compactor {
     /// The log is not examined again until it exceeds this.
     compact_above: LogBudget,
+    /// It is also examined again once this index is applied and replicated, since the entries up to
+    /// there may be few and huge.
+    wanted_through: Option<Index>,
     /// The log is being dropped up to this index, one part per pass.
     dropping_through: Index,
-    /// The size of the log when [`Self::bound_lag`] last scanned it.
-    lag_measured_at: usize,
     /// The smallest size of the log since [`Self::keep_short`] last acted.
     shortest_bytes: usize,
 }
@@ -56,8 +63,8 @@ impl Compactor {
     pub(crate) fn new() -> Self {
         Self {
             compact_above: LogBudget::ZERO,
+            wanted_through: None,
             dropping_through: Index::ZERO,
-            lag_measured_at: 0,
             shortest_bytes: 0,
         }
     }
@@ -66,7 +73,8 @@ impl Compactor {
     /// so that a follower that was away briefly needs no snapshot.
     ///
     /// Entries that have not been sent to a follower are also kept, within the budget. Entries that
-    /// follow a snapshot in transfer are always kept: `pacing` bounds them.
+    /// follow a snapshot in transfer are always kept, since `pacing` bounds them. So are those that
+    /// a voter lacks, as long as flow control does.
     pub(crate) fn enforce_budget(
         &mut self,
         raft: &mut Raft,
@@ -76,6 +84,10 @@ impl Compactor {
     ) {
         if raft.first_index() <= self.dropping_through {
             return self.drop_some(raft, budget);
+        }
+        let free_through = || applied.min(raft.awaited_index());
+        if self.wanted_through.take_if(|it| *it <= free_through()).is_some() {
+            self.compact_above = LogBudget::ZERO;
         }
         let bound = budget.max(self.compact_above);
         if raft.log_bytes() <= bound.bytes && raft.log_entries() <= bound.entries {
@@ -90,7 +102,8 @@ impl Compactor {
         // At least one share is dropped, so that the log is not scanned for every entry.
         let rest = LogBudget { bytes: bytes - share.bytes, entries: entries - share.entries };
         let dispensable = index_before_tail(raft, rest);
-        let mut through = tail.min(applied);
+        let mut through = tail.min(free_through());
+        self.wanted_through = (through < tail).then_some(tail);
         for peer in raft.status().peers {
             if peer.state != ProgressState::Snapshot {
                 through = through.min(peer.next_index.previous().max(dispensable));
@@ -142,20 +155,6 @@ impl Compactor {
         }
     }
 
-    /// Makes a leader hold back proposals while a voter lags by more than half of what compaction
-    /// leaves. That voter then needs no snapshot, even after a change of leader.
-    ///
-    /// The log is scanned only when its size has changed by an eighth of that amount.
-    pub(crate) fn bound_lag(&mut self, raft: &mut Raft, budget: LogBudget) {
-        let lag_max = budget.bytes / (2 * LOG_TAIL_SHARE);
-        let bytes = raft.log_bytes();
-        if bytes.abs_diff(self.lag_measured_at) < lag_max / 8 {
-            return;
-        }
-        self.lag_measured_at = bytes;
-        raft.hold_below(raft.index_before_tail(lag_max));
-    }
-
     /// Drops the next part of the entries. Freeing many small entries at once would cause a pause.
     fn drop_some(&mut self, raft: &mut Raft, budget: LogBudget) {
         let part = Index(raft.first_index().0 - 1 + LOG_DROP_ENTRIES);
@@ -201,7 +200,7 @@ pub(super) fn drop_through(raft: &mut Raft, outgoing: &OutgoingSnapshots, applie
     let status = raft.status();
     let following = status.peers.iter().filter(|it| it.state == ProgressState::Replicate);
     let received = following.map(|peer| peer.match_index).min();
-    let applied = received.map_or(applied, |index| index.min(applied));
+    let applied = received.map_or(applied, |index| index.min(applied)).min(raft.awaited_index());
     raft.compact(outgoing.retained_after().map_or(applied, |after| after.min(applied)));
 }
 

@@ -125,11 +125,6 @@ impl MemberState {
         self.compactor.reset_threshold(&self.outgoing);
     }
 
-    /// Makes a leader hold back proposals before a slow voter would need a snapshot.
-    pub(crate) fn bound_lag(&mut self, budget: LogBudget) {
-        self.compactor.bound_lag(&mut self.raft, budget);
-    }
-
     /// Disconnects from all peers, aborts all snapshot transfers and becomes a member of `cluster`.
     /// The new configuration comes with the next output of consensus.
     pub(crate) fn leave_peers(

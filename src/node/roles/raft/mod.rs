@@ -550,7 +550,7 @@ impl RaftRole {
         self.leader_watch.on_output(member, &mut self.answers, &self.proposer, &self.shared);
         let budget = self.pool.fit(self.memory_watch.log_budget(self.settings.log_budget));
         member.compact(budget, applied_index(&self.shared.apply));
-        member.bound_lag(budget);
+        member.raft.limit_lag(budget.lag_bytes());
         true
     }
 
