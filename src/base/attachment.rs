@@ -13,6 +13,7 @@
 //! 3. The entry itself stays small. A member that lacks an attachment receives it just before the
 //!    entry.
 //! 4. SET keeps the buffer as the value, and replies send from it ([`crate::base::shared_bytes`]).
+//!    Most other writes copy it.
 
 use std::fmt;
 use std::sync::Arc;
@@ -25,9 +26,22 @@ use crate::base::shared_bytes::SharedBytes;
 pub(crate) const ATTACHED_LEN_MIN: usize = 256 << 10;
 
 /// A cluster-wide unique attachment id. One half is a random number chosen by the originating
-/// process, and the other half is a counter.
+/// process, and the other half is a counter, with the flag [`Self::is_copied`].
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct AttachmentId(pub u128);
+
+impl AttachmentId {
+    const COPIED: u128 = 1 << 47;
+
+    /// Whether its command stores a copy, so that every node needs twice its size.
+    pub(crate) fn is_copied(self) -> bool {
+        self.0 & Self::COPIED != 0
+    }
+
+    pub(crate) fn mark_copied(&mut self) {
+        self.0 |= Self::COPIED;
+    }
+}
 
 impl fmt::Debug for AttachmentId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -18,7 +18,7 @@ pub enum AttachmentMessage {
     Piece { id: AttachmentId, len: usize, at: usize, bytes: Payload },
     /// The members in `by` have all of these attachments.
     Held { ids: Vec<AttachmentId>, by: Vec<u64> },
-    /// The sender was expected to have these attachments but does not.
+    /// The sender was expected to have these attachments but does not, or withdraws its own.
     Lacking { ids: Vec<AttachmentId> },
 }
 

@@ -11,9 +11,9 @@
 //! 4. A member may have discarded an attachment in the meantime. It then reports it as missing and
 //!    drops the message, which Raft retransmits.
 //!
-//! A member that has no memory for an attachment reports it as missing at once. During
-//! pre-replication, that gets the write refused: each node may be holding one of its own, so
-//! waiting could deadlock.
+//! A member that has no memory for an attachment reports it as missing at once. If it is a voter,
+//! the pre-replication then ends as refused, and the others are told to discard their copies.
+//! Otherwise, each member could be keeping a different write from completing.
 //!
 //! The sender computes a piece's checksum once for all members. A member receives the piece into
 //! the attachment's own buffer, unless its head arrives in two parts.
@@ -51,10 +51,14 @@ const SCAN_INTERVAL_MS: Millis = 1000;
 
 /// The memory of the node, as far as arriving attachments and large frames need it.
 pub(crate) trait ArrivalMemory {
-    /// Whether a new buffer of this size fits.
-    fn fits(&self, bytes: usize) -> bool;
+    /// Whether a new buffer of this size fits. If not, the node makes room for the next attempt.
+    fn fits(&mut self, bytes: usize) -> bool;
 
-    /// Reports how much of the buffers is yet to be written, and so is not resident.
+    /// Reports how much must stay free for the attachments that are copied.
+    fn set_copies(&mut self, bytes: usize);
+
+    /// Reports how much of the buffers is yet to be written, and so is not resident. It is also
+    /// called on every tick.
     fn set_unfilled(&mut self, bytes: usize);
 }
 
@@ -73,6 +77,10 @@ pub(super) struct AttachmentStore {
     affordable_bytes: Option<usize>,
     queued_bytes_max: Option<usize>,
     memory: Option<Box<dyn ArrivalMemory>>,
+    /// The attachments that [are copied](AttachmentId::is_copied), until they are freed.
+    copied: Vec<AttachmentId>,
+    /// Something has not fit since [`Links::take_shortage`] was last called.
+    is_short: bool,
     /// What is yet to arrive of large frames.
     pub(super) missing_frame_bytes: usize,
 }
@@ -106,7 +114,7 @@ struct HandedOut {
     since_ms: Millis,
     /// When a majority first had them.
     majority_ms: Option<Millis>,
-    /// A member has had no memory for one of them.
+    /// A voter has had no memory for one of them.
     is_refused: bool,
 }
 
@@ -133,6 +141,11 @@ impl PeerAttachments {
         self.queue.clear();
         self.abandon_piece();
         self.has.retain(|_, is_confirmed| *is_confirmed);
+    }
+
+    fn forget(&mut self, ids: &[AttachmentId]) {
+        self.has.retain(|id, _| !ids.contains(id));
+        self.queue.retain(|(attachment, _)| !ids.contains(&attachment.id));
     }
 
     pub(super) fn is_inside_piece(&self) -> bool {
@@ -210,6 +223,7 @@ impl AttachmentStore {
         let (kept, checksums) = (Some(buffer), SmallVec::new());
         let known = Known { kept, buffer: weak, is_named, from, since_ms: now_ms, checksums };
         self.known.insert(id, known);
+        self.track_copy(id);
         self.newest.retain(|other| *other != id);
         self.newest.push_back(id);
     }
@@ -234,21 +248,49 @@ impl AttachmentStore {
         self.arriving.iter_mut().find(|it| (it.id, it.from) == (id, from)).map(|it| &mut it.buffer)
     }
 
-    pub(super) fn fits(&self, bytes: usize) -> bool {
-        self.memory.as_ref().is_none_or(|it| it.fits(bytes))
-    }
-
-    /// Whether an attachment of this size may arrive. Those whose entry is overdue make way for it.
-    fn admit(&mut self, len: usize, now_ms: Millis) -> bool {
-        self.shrink_to(self.bytes_max().saturating_sub(len));
-        while !self.fits(len) {
+    /// Whether a buffer of this size may arrive. Attachments whose entry is overdue make way.
+    pub(super) fn admit(&mut self, len: usize, now_ms: Millis) -> bool {
+        loop {
+            let bytes = len + self.count_copies();
+            if self.memory.as_mut().is_none_or(|it| it.fits(bytes)) {
+                return true;
+            }
+            self.is_short = true;
             let oldest = self.newest.front().and_then(|id| self.known.get_mut(id));
             let is_overdue = |it: &&mut Known| now_ms >= it.since_ms + PRE_REPLICATION_TIMEOUT_MS;
             let Some(oldest) = oldest.filter(is_overdue) else { return false };
             oldest.kept = None;
             self.newest.pop_front();
         }
-        true
+    }
+
+    /// Reports and returns the memory that must stay free for copies. No entry can wait for it,
+    /// since later entries would keep theirs.
+    fn count_copies(&mut self) -> usize {
+        let arriving = self.arriving.iter().filter(|it| it.id.is_copied());
+        let mut bytes = arriving.map(|it| it.len).sum();
+        self.copied.retain(|id| {
+            let buffer = self.known.get(id).and_then(|it| it.buffer.upgrade());
+            buffer.inspect(|it| bytes += it.len()).is_some()
+        });
+        self.memory.iter_mut().for_each(|it| it.set_copies(bytes));
+        bytes
+    }
+
+    fn track_copy(&mut self, id: AttachmentId) {
+        if id.is_copied() && !self.copied.contains(&id) {
+            self.copied.push(id);
+        }
+    }
+
+    /// Stops keeping those of the attachments that have come from this member.
+    fn discard(&mut self, from: MemberId, ids: &[AttachmentId]) {
+        self.arriving.retain(|it| it.from != from || !ids.contains(&it.id));
+        for id in ids {
+            if let Some(known) = self.known.get_mut(id).filter(|it| it.from == from) {
+                known.kept = None;
+            }
+        }
     }
 
     fn report_unfilled(&mut self) {
@@ -290,6 +332,16 @@ impl AttachmentStore {
 }
 
 impl Links {
+    /// Whether an attachment or a frame has not fit since the last call.
+    pub(crate) fn take_shortage(&mut self) -> bool {
+        std::mem::take(&mut self.store.is_short)
+    }
+
+    /// The size of the attachments that have arrived ahead of their entry.
+    pub(crate) fn early_attachment_bytes(&self) -> usize {
+        self.store.unreferenced_bytes()
+    }
+
     /// The size of the attachments that wait for their entry or for a peer. Peers share buffers.
     pub(crate) fn attachment_bytes(&self) -> usize {
         let queued = self.peers.iter().map(|peer| peer.attachments.queued_bytes()).max();
@@ -329,7 +381,20 @@ impl Links {
     ) {
         let (me, since_ms) = (self.identity.member, self.now_ms);
         // The client holds them until its command is in the log.
-        attachments.iter().for_each(|it| self.store.note(it, me, since_ms));
+        for attachment in attachments {
+            self.store.note(attachment, me, since_ms);
+            self.store.track_copy(attachment.id);
+        }
+        let ids: Vec<_> = attachments.iter().map(|attachment| attachment.id).collect();
+        if ids.iter().any(|id| id.is_copied()) && !self.store.admit(0, since_ms) {
+            self.store.copied.retain(|id| !ids.contains(id));
+            let (stream, connection) = client;
+            return self.events.push_back(LinkEvent::HandedOut {
+                stream,
+                connection,
+                is_refused: true,
+            });
+        }
         for peer in self.peers.iter_mut().filter(|peer| peer.consensus.open().is_some()) {
             if peer.attachments.queue.is_empty() {
                 peer.attachments.moved_awake_ms = self.awake_ms;
@@ -350,7 +415,6 @@ impl Links {
                 }
             }
         }
-        let ids = attachments.iter().map(|attachment| attachment.id).collect();
         self.store.handed_out.push(HandedOut {
             client,
             ids,
@@ -407,7 +471,10 @@ impl Links {
             if awaited > 0 && !is_late && !it.is_refused {
                 return true;
             }
-            self.broadcast_holders(ring, &it.ids);
+            match it.is_refused {
+                true => self.withdraw(ring, &it.ids),
+                false => self.broadcast_holders(ring, &it.ids),
+            }
             let (stream, connection) = it.client;
             self.events.push_back(LinkEvent::HandedOut {
                 stream,
@@ -418,6 +485,14 @@ impl Links {
         });
         handed_out.append(&mut self.store.handed_out);
         self.store.handed_out = handed_out;
+    }
+
+    fn withdraw(&mut self, ring: &mut Ring, ids: &[AttachmentId]) {
+        self.store.copied.retain(|id| !ids.contains(id));
+        for position in 0..self.peers.len() {
+            self.peers[position].attachments.forget(ids);
+            self.report_missing(ring, position, ids.to_vec());
+        }
     }
 
     /// The peers that have acknowledged all of these attachments.
@@ -498,11 +573,11 @@ impl Links {
                 self.complete_pre_replications(ring);
             }
             AttachmentMessage::Lacking { ids } => {
-                let attachments = &mut self.peers[position].attachments;
-                attachments.has.retain(|id, _| !ids.contains(id));
-                attachments.queue.retain(|(attachment, _)| !ids.contains(&attachment.id));
+                let Peer { id: from, is_voter, ref mut attachments, .. } = self.peers[position];
+                attachments.forget(&ids);
+                self.store.discard(from, &ids);
                 for pending in &mut self.store.handed_out {
-                    pending.is_refused |= pending.ids.iter().any(|id| ids.contains(id));
+                    pending.is_refused |= is_voter && pending.ids.iter().any(|id| ids.contains(id));
                 }
                 self.complete_pre_replications(ring);
             }
@@ -582,7 +657,8 @@ impl Links {
         let (from, over) = (peer.id, peer.consensus.open());
         if at == 0 {
             store.arriving.retain(|it| (it.id, it.from) != (id, from));
-            if !store.admit(len, self.now_ms) {
+            store.shrink_to(store.bytes_max().saturating_sub(len));
+            if !store.admit(if id.is_copied() { 2 * len } else { len }, self.now_ms) {
                 self.report_missing(ring, position, vec![id]);
                 return Ok(());
             }
@@ -590,6 +666,7 @@ impl Links {
             let buffer = AlignedVec::with_capacity(len);
             store.arriving.push(Arriving { id, from, over, buffer, len });
             store.report_unfilled();
+            store.count_copies();
         }
         let has_gap = |it: &Arriving| {
             (it.id, it.from) == (id, from) && (it.buffer.len(), it.len) != (at, len)
@@ -644,6 +721,7 @@ impl Links {
             self.complete_pre_replications(ring);
         }
         self.report_partial_frames();
+        self.store.count_copies();
         let Self { store, peers, now_ms, .. } = self;
         store.release_referenced();
         if *now_ms < store.next_scan_ms {

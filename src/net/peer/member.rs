@@ -48,6 +48,7 @@ pub(super) struct Peer {
     /// Encoded, and empty if there are none.
     pub(super) unsent_vitals: Vec<u8>,
     pub(super) is_slow: bool,
+    pub(super) is_voter: bool,
 }
 
 /// A peer's identity according to the log. Its hello must match this.
@@ -86,6 +87,7 @@ impl Peer {
             received_vitals: None,
             unsent_vitals: Vec::new(),
             is_slow: false,
+            is_voter: true,
         }
     }
 

@@ -109,8 +109,8 @@ pub(crate) enum LinkEvent {
     Message(Message),
     Finding(MemberId, Finding),
     Usage(UsageBatch),
-    /// This client's attachments have been pre-replicated to all reachable members, unless one of
-    /// those has had no memory for them.
+    /// This client's attachments have been pre-replicated to all reachable members, unless a voter
+    /// has had no memory for them.
     HandedOut {
         stream: Stream,
         connection: Connection,
@@ -509,7 +509,7 @@ impl Links {
         let link = self.peers[position].link_mut(purpose);
         if purpose == Purpose::Consensus {
             // Only entries and forwarded batches are this large, and Raft sends those again.
-            link.admit_frame(|bytes| self.store.fits(bytes));
+            link.admit_frame(|bytes| self.store.admit(bytes, self.now_ms));
         }
         let frame = link.receive_rest(ring)?;
         if link.missing_of_long_frame() + self.store.missing_frame_bytes > 0 {

@@ -39,4 +39,9 @@ impl Links {
     pub(crate) fn set_slow(&mut self, is_slow: impl Fn(MemberId) -> bool) {
         self.peers.iter_mut().for_each(|peer| peer.is_slow = is_slow(peer.id));
     }
+
+    /// Only a voter's lack of memory holds up a large write.
+    pub(crate) fn set_voters(&mut self, is_voter: impl Fn(MemberId) -> bool) {
+        self.peers.iter_mut().for_each(|peer| peer.is_voter = is_voter(peer.id));
+    }
 }

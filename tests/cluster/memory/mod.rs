@@ -9,6 +9,7 @@ mod databases;
 mod defrag;
 mod eviction;
 mod full_store;
+mod large_writes;
 mod node_audit;
 mod node_limit;
 mod oversized;

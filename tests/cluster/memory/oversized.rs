@@ -1,7 +1,5 @@
 //! A request that does not fit into its node gets an error, and harms no client or node.
 
-use std::thread;
-
 use super::budgets::wait_for_ceiling;
 use crate::client::{Value, encode};
 use crate::cluster::{Cluster, Layout};
@@ -16,7 +14,7 @@ fn full_store(layout: Layout) -> Cluster {
     store(layout, 185)
 }
 
-fn store(layout: Layout, mebibytes: usize) -> Cluster {
+pub(super) fn store(layout: Layout, mebibytes: usize) -> Cluster {
     let options = "--memory-limit 256mb --client-query-buffer-limit 1gb";
     let cluster = Cluster::start_with(layout, options);
     wait_for_ceiling(&cluster, 256);
@@ -120,32 +118,4 @@ fn the_arguments_of_a_lost_write_make_way_for_the_next() {
         next.call("EXISTS lost next") == Value::Integer(1)
     });
     assert!(peak_anonymous_memory(pid) < 256 * MB);
-}
-
-/// Each node has the memory for one or two of them. The replies depend on timing.
-#[test]
-fn large_writes_through_all_nodes_at_once_kill_no_node() {
-    let _permit = permit::whole_machine();
-    let value = vec![b'v'; 30_000_000];
-    let set = encode(&[b"SET", b"large", &value]);
-    let transaction = [encode(&[b"MULTI"]), set.clone(), encode(&[b"EXEC"])].concat();
-    for (layout, request, replies) in [(Layout::Split, &set, 1), (Layout::Folded, &transaction, 3)]
-    {
-        let mut cluster = store(layout, 155);
-        thread::scope(|scope| {
-            for mut client in [0, 1, 2].map(|it| cluster.client(it)) {
-                scope.spawn(move || {
-                    client.send(request).unwrap();
-                    (0..replies).for_each(|_| drop(client.receive()));
-                });
-            }
-        });
-        let mut client = cluster.client(0);
-        wait::until_true("a write that has the memory to itself", LONG, || {
-            client.call("DEL large");
-            client.call_argv(&[b"SET", b"large", &value]) == Value::ok()
-        });
-        cluster.check_alive();
-        cluster.iter().for_each(|it| assert!(peak_anonymous_memory(it.pid()) < 256 * MB));
-    }
 }

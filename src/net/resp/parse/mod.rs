@@ -176,6 +176,11 @@ impl ParseState {
         is_array
     }
 
+    /// Like [`Self::abandon`] for a complete request, of which the input must keep the last byte.
+    pub(crate) fn abandon_complete(&mut self) {
+        *self = Self { skipped: Some((1, 0)), ..Self::default() };
+    }
+
     #[inline]
     pub(crate) fn is_skipping(&self) -> bool {
         self.skipped.is_some()
@@ -214,6 +219,10 @@ impl ParseState {
     /// The total size of the separately buffered arguments.
     pub(crate) fn long_bytes(&self) -> usize {
         self.long.iter().map(|(_, argument)| argument.buffer.len()).sum()
+    }
+
+    pub(crate) fn mark_long_copied(&mut self) {
+        self.long.iter_mut().for_each(|(_, argument)| argument.id.mark_copied());
     }
 
     /// Releases the separately buffered arguments. Call this once the request is consumed.

@@ -14,6 +14,9 @@ pub(crate) const RELEASE_MS: Millis = 250;
 /// The longest round trip over which the receive window of a socket still grows.
 pub(crate) const ROUND_TRIP_MS: Millis = 400;
 
+/// The longest wait before a large write is offered again to a member that had no memory for it.
+pub(crate) const RETRY_MS_MAX: Millis = 400;
+
 /// A buffer that lasts this long is there to stay, and its client is *slow*. Restrictions are also
 /// relaxed at this interval.
 pub(crate) const SLOW_MS: Millis = 1000;

@@ -509,6 +509,9 @@ impl ApplyRole {
         }
         if let EntryBody::Batch { payload, .. } = &entry.body {
             self.compression.note_logged(payload.weight());
+            if !payload.attached().is_empty() {
+                reclaim::before_attached(&mut machine.engine.keyspace, payload.attached());
+            }
         }
         let observed = &shared.observed;
         let expiry = observed.watches_spikes().then_some(Stopwatch {

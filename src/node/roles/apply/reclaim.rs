@@ -15,6 +15,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::defragmenter::run_slice;
+use crate::base::attachment::Attachment;
 use crate::base::limits::BATCH_BYTES_MAX;
 use crate::engine::Engine;
 use crate::engine::base::reservations::Readiness;
@@ -47,6 +48,21 @@ struct Reclaimer {
 
 thread_local!(static RECLAIMER: RefCell<Reclaimer> = RefCell::default());
 
+/// Precedes each entry with attachments. No command announces the copies of its arguments.
+#[cold]
+pub(super) fn before_attached(keyspace: &mut Keyspace, attached: &[Attachment]) {
+    let bytes = attached.iter().filter(|it| it.id.is_copied()).map(|it| it.buffer.len()).sum();
+    if bytes > 0 {
+        if should_reclaim(keyspace, bytes) {
+            reclaim_unused(keyspace, bytes);
+        }
+        // Its attachments were admitted up to this bound, so clients need not give way below it.
+        if with_overseer(|core| core.shared.ledger.make_room(bytes, Bound::Limit)) == Some(false) {
+            before_allocation(bytes);
+        }
+    }
+}
+
 /// Precedes each entry while there are reservations. If it may be the request whose turn it is,
 /// the memory of the keys that were evicted for it must really be free by now.
 #[cold]
@@ -58,7 +74,7 @@ pub(super) fn before_reserved(keyspace: &mut Keyspace, body: &EntryBody) {
         && keyspace.readiness() != Readiness::Short
     {
         with_overseer(|core| {
-            RECLAIMER.with_borrow_mut(|it| it.check(core, keyspace, next.working))
+            RECLAIMER.with_borrow_mut(|it| it.check(core, keyspace, next.working, true))
         });
     }
 }
@@ -67,7 +83,7 @@ fn on_growth(keyspace: &mut Keyspace, added_bytes: usize) {
     with_overseer(|core| {
         // The next command may add as much again.
         let expected = (added_bytes as u64).min(core.shared.ledger.pools().margin());
-        RECLAIMER.with_borrow_mut(|it| it.check(core, keyspace, expected));
+        RECLAIMER.with_borrow_mut(|it| it.check(core, keyspace, expected, false));
     });
 }
 
@@ -111,7 +127,7 @@ fn unused_bytes(keyspace: &Keyspace) -> u64 {
 }
 
 /// A command may be running, so the keyspace is out of reach.
-fn before_allocation(bytes: usize) {
+pub(super) fn before_allocation(bytes: usize) {
     thread_local!(static FAILED: Cell<Option<Instant>> = const { Cell::new(None) });
     with_overseer(|core| {
         let (ledger, pools) = (&core.shared.ledger, core.shared.ledger.pools());
@@ -137,29 +153,35 @@ impl Reclaimer {
         unused - self.stuck_bytes
     }
 
-    fn check(&mut self, core: &mut Overseer, keyspace: &mut Keyspace, expected_bytes: u64) {
+    /// Clients give way only to an allocation that `is_certain`.
+    fn check(
+        &mut self,
+        core: &mut Overseer,
+        keyspace: &mut Keyspace,
+        bytes: u64,
+        is_certain: bool,
+    ) {
         let pools = core.shared.ledger.pools();
-        core.shared.ledger.make_room(expected_bytes as usize, Bound::Process(pools.shed_above()));
+        core.shared.ledger.make_room(bytes as usize, Bound::Process(pools.shed_above()));
         let in_use = gauge::measure();
         // This starts early, because a cache stops taking writes once its memory is exhausted.
-        let threshold = pools.shed_above().saturating_sub(expected_bytes.max(pools.step()));
+        let [threshold, for_pools] = [bytes, if is_certain { bytes } else { 0 }]
+            .map(|it| pools.shed_above().saturating_sub(it.max(pools.step())));
         if in_use <= threshold {
             self.retry_above = 0;
-        } else if in_use > self.retry_above
-            && !self.reclaim(core, keyspace, threshold.saturating_sub(pools.step()))
-        {
-            self.retry_above = gauge::in_use() + pools.step();
+        } else if in_use > self.retry_above {
+            let target = |threshold: u64| threshold.saturating_sub(pools.step());
+            // A sweep over a large keyspace takes far longer, so the next pause continues it.
+            let is_reclaimed = self.free_unused(core, keyspace, target(threshold), STALL_MS / 2)
+                || gauge::in_use() > for_pools && wait_for_pools(core, target(for_pools));
+            if !is_reclaimed {
+                self.retry_above = gauge::in_use() + pools.step();
+            }
         }
     }
 
-    /// Returns whether the process now uses at most `target` bytes.
+    /// Defragments for at most `ms`. Returns whether the process now uses at most `target` bytes.
     #[cold]
-    fn reclaim(&mut self, core: &mut Overseer, keyspace: &mut Keyspace, target: u64) -> bool {
-        // A sweep over a large keyspace takes far longer, so the next pause continues it.
-        self.free_unused(core, keyspace, target, STALL_MS / 2) || wait_for_pools(core, target)
-    }
-
-    /// Like [`Self::reclaim`], but leaves the pools alone, and defragments for at most `ms`.
     fn free_unused(
         &mut self,
         core: &mut Overseer,

@@ -98,10 +98,16 @@ impl SnapshotLoader {
 
 impl Reading {
     fn read(&mut self, chunk: &[u8]) -> Result<ReadProgress, SnapshotError> {
-        if self.overflow.is_none()
-            && !self.ledger.make_room(0, Bound::Hard(self.pools.load_below()))
-        {
-            self.stop_loading();
+        if self.overflow.is_none() {
+            // Clients may have borrowed the memory that the data needs. The next chunk may be one
+            // large element, and arrives unannounced.
+            super::reclaim::before_allocation(chunk.len() + self.pools.margin() as usize);
+            let copied_below = self.pools.limit() - self.pools.step();
+            if !self.ledger.make_room(0, Bound::Hard(self.pools.load_below()))
+                || !self.ledger.make_room(chunk.len(), Bound::Hard(copied_below))
+            {
+                self.stop_loading();
+            }
         }
         self.chunks += 1;
         self.bytes += chunk.len() as u64;

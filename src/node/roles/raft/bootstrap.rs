@@ -233,7 +233,7 @@ impl RaftRole {
             peer_address: self.shared.identity.peer_address.clone(),
         };
         let mut links = Links::new(identity, self.settings.reconnect_ms);
-        links.set_memory(Box::new(Arrivals::new(&self.shared.ledger)));
+        links.set_memory(Box::new(Arrivals::new(&self.shared)));
         links.set_election_timeout(self.settings.raft.election_timeout_ms);
         links.set_password(Credentials::of(&self.live).password);
         links.lock_with(self.live.locks.clone());

@@ -75,7 +75,7 @@ impl RaftRole {
             (_, None) => {}
             (ForPeers::HandOut { client, attachments }, Some(member)) => {
                 self.pacing.large_writes.push(client, &attachments);
-                self.pacing.start_large_writes(ring, member);
+                self.pacing.start_large_writes(ring, member, &self.shared);
             }
             (ForPeers::Finding(finding), Some(MemberState { raft, links, .. })) => {
                 links.tell_finding(ring, finding);

@@ -117,7 +117,7 @@ impl MemoryWatch {
         {
             self.trim(member, log_budget, shared);
         }
-        self.measure(shared, now_ms);
+        self.measure(shared, member.links.early_attachment_bytes() as u64, now_ms);
         self.judge_crowding(&shared.apply, now_ms);
         self.has_seen_leak = shared.apply.only_deletes.load(Ordering::Relaxed);
         // Until a snapshot is restored, the size of the data says nothing about the memory in use.
@@ -152,14 +152,15 @@ impl MemoryWatch {
         }
     }
 
-    /// Publishes how much memory is left, and whether it is short.
-    fn measure(&mut self, shared: &Shared, now_ms: Millis) {
+    /// Publishes how much memory is left, and whether it is short. `early_bytes` are attachments
+    /// that the node can discard, like what clients have borrowed.
+    fn measure(&mut self, shared: &Shared, early_bytes: u64, now_ms: Millis) {
         self.pressure.pools = shared.ledger.pools();
         // A cache evicts instead, and must start in time.
         let is_cache = shared.apply.can_make_room.load(Ordering::Relaxed);
         // Popped data counts as data until its client has read it.
         let popped = shared.net.pressure.popped_bytes.load(Ordering::Relaxed) as u64;
-        let borrowed = shared.ledger.borrowed(Pool::Clients).saturating_sub(popped);
+        let borrowed = shared.ledger.borrowed(Pool::Clients).saturating_sub(popped) + early_bytes;
         let buffers = shared.ledger.transient().saturating_sub(borrowed + popped);
         self.pressure.set_borrowed(borrowed, now_ms);
         self.pressure.excuse(if is_cache { 0 } else { buffers });

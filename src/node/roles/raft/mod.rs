@@ -335,6 +335,9 @@ impl RaftRole {
     fn on_message(&mut self, ring: &mut Ring, message: ToRaft) {
         match (message, &mut self.member) {
             (ToRaft::Submit { stream, ticket, payload }, Some(member)) => {
+                if self.pacing.large_writes.on_submitted(payload.attached()) {
+                    self.pacing.start_large_writes(ring, member, &self.shared);
+                }
                 member.raft.submit(stream, ticket, payload);
             }
             (ToRaft::Read { stream, ticket }, Some(member)) => {
@@ -385,8 +388,9 @@ impl RaftRole {
                 LinkEvent::Usage(batch) => self.usage.incoming.push(batch),
                 LinkEvent::HandedOut { stream, connection, is_refused } => {
                     let client = ClientHandle { stream, connection };
-                    self.pacing.large_writes.on_pre_replicated(client, now_ms);
-                    self.answers.handed_out(client, is_refused);
+                    if self.pacing.large_writes.on_pre_replicated(client, is_refused, now_ms) {
+                        self.answers.handed_out(client, is_refused);
+                    }
                 }
                 LinkEvent::Snapshot(message) => {
                     member.on_snapshot_message(ring, &self.apply, message, now_ms);
@@ -444,7 +448,7 @@ impl RaftRole {
         member.tick_kept_snapshot(shared, self.live.snapshot_interval);
         self.pool.tick(ring, member, shared);
         self.pacing.tick(member, shared, settings.log_budget.bytes, now_ms);
-        self.pacing.start_large_writes(ring, member);
+        self.pacing.start_large_writes(ring, member, shared);
         self.memory_watch.tick(member, settings.log_budget, shared, now_ms);
         self.apply_watch.tick(ring, member, &shared.apply, heartbeat_ms, now_ms);
 

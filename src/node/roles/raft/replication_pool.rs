@@ -8,18 +8,20 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
 
 use super::applied_index;
 use super::compaction::LogBudget;
 use super::member::MemberState;
 use crate::base::limits::{APPLY_LAG_MAX, SNAPSHOT_WINDOW_BYTES};
-use crate::engine::base::pools::Pool::Replication;
+use crate::engine::base::pools::Pool::{Clients, Replication};
 use crate::net::peer::attachments::ArrivalMemory;
 use crate::net::ring::Ring;
 use crate::node::memory::gauge::Unfilled;
+use crate::node::memory::rule::timers::{RETRY_MS_MAX, SURVEY_MS};
 use crate::node::memory::{Bound, Charge, Expendable, Ledger};
 use crate::node::shared::Shared;
-use crate::node::shared::mail::{Mailbox, SnapshotOrder, ToApply};
+use crate::node::shared::mail::{Mailbox, Queued, SnapshotOrder, ToApply};
 use crate::node::shared::status::ApplyStatus;
 use crate::raft::Raft;
 
@@ -67,10 +69,17 @@ impl ReplicationPool {
     }
 
     pub(crate) fn tick(&mut self, ring: &Ring, member: &mut MemberState, shared: &Shared) {
-        let MemberState { raft, links, outgoing, .. } = member;
+        // The next entry may never fit beside the applied ones.
+        if member.links.take_shortage() {
+            member.compact_through(applied_index(&shared.apply));
+        }
+        let MemberState { raft, links, outgoing, incoming, .. } = member;
         let (ledger, pools) = (&shared.ledger, shared.ledger.pools());
-        // No budget leaves room for the arguments of later writes, which may never even come.
-        if shared.apply.waits_for_pools.load(Relaxed) {
+        if incoming.progress().is_some() {
+            // Their entries come only after the snapshot, which needs the memory.
+            links.shed_attachments(0);
+        } else if shared.apply.waits_for_pools.load(Relaxed) {
+            // No budget leaves room for the arguments of later writes, which may never even come.
             links.shed_attachments(pools.size(Replication) as usize);
         }
         // A link's queue shares its entries with the log until they are compacted.
@@ -90,23 +99,42 @@ impl ReplicationPool {
 
 /// Lets attachments and large frames take any memory that is safe: their entry may be committed.
 pub(super) struct Arrivals {
-    ledger: Arc<Ledger>,
+    shared: Arc<Shared>,
     unfilled: Unfilled,
+    copies: Option<Queued<()>>,
+    /// Asks the clients for the memory of the last one that did not fit, with the time of that.
+    demand: Option<Queued<Instant>>,
 }
 
 impl Arrivals {
-    pub(crate) fn new(ledger: &Arc<Ledger>) -> Self {
-        Self { ledger: Arc::clone(ledger), unfilled: Unfilled::default() }
+    pub(crate) fn new(shared: &Arc<Shared>) -> Self {
+        Self {
+            shared: Arc::clone(shared),
+            unfilled: Unfilled::default(),
+            copies: None,
+            demand: None,
+        }
     }
 }
 
 impl ArrivalMemory for Arrivals {
-    fn fits(&self, bytes: usize) -> bool {
-        self.ledger.make_room(bytes, Bound::Limit)
+    fn fits(&mut self, bytes: usize) -> bool {
+        let Shared { ledger, net, .. } = &*self.shared;
+        let fits = ledger.make_room(bytes, Bound::Limit);
+        if !fits && ledger.make_room(bytes.saturating_sub(ledger.used(Clients)), Bound::Limit) {
+            self.demand = Some(Queued::new(Instant::now(), bytes, &net.pressure.paused_bytes));
+        }
+        fits
+    }
+
+    fn set_copies(&mut self, bytes: usize) {
+        self.copies = Some(Queued::new((), bytes, &self.shared.net.pressure.copy_bytes));
     }
 
     fn set_unfilled(&mut self, bytes: usize) {
         self.unfilled.set(bytes);
+        let timeout = Duration::from_millis(RETRY_MS_MAX + SURVEY_MS);
+        self.demand.take_if(|it| it.content.elapsed() > timeout);
     }
 }
 

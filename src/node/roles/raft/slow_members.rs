@@ -82,6 +82,7 @@ impl SlowMembers {
         links.set_slow(|id| {
             raft.slowness(id) >= Slowness::Unawaited || !raft.configuration().may_serve(id)
         });
+        links.set_voters(|id| raft.configuration().is_voter(id));
         set_stale(&shared.raft, is_up && monitor.is_too_stale());
         shared.raft.is_leader_out_of_memory.store(monitor.is_leader_holding_back(raft), Relaxed);
         shared.raft.is_busy.store(monitor.is_busy(raft.id()), Relaxed);

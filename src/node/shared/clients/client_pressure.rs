@@ -32,8 +32,10 @@ pub(crate) struct ClientPressure {
     /// What the first waiting client of each net role needs.
     pub(crate) claimed_bytes: Arc<AtomicUsize>,
     pub(crate) share_bytes: Arc<AtomicUsize>,
-    /// The output for which roles have paused, or hold publishers.
+    /// What roles have paused for or hold publishers for, and what has not fit as it arrived.
     pub(crate) paused_bytes: Arc<AtomicUsize>,
+    /// What the admitted writes will allocate for copies of their large arguments.
+    pub(crate) copy_bytes: Arc<AtomicUsize>,
     /// What clients hold and will free without a further grant, as of the last surveys.
     pub(crate) draining_bytes: Arc<AtomicUsize>,
     /// The part of that which is plain clients' requests, and waits for remote sessions.

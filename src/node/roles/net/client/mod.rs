@@ -451,6 +451,13 @@ impl Client {
         self.input.len() + partial + self.parse.long_bytes() + self.session.queued_bytes()
     }
 
+    /// The same with the rest of the buffer of a large argument.
+    #[inline]
+    pub(crate) fn request_capacity(&self) -> usize {
+        let unfilled = self.partial_argument.as_ref().map_or(0, |it| it.capacity() - it.bytes());
+        self.request_bytes() + unfilled
+    }
+
     /// The memory that the argument which is being received has yet to get.
     #[inline]
     pub(crate) fn missing_bytes(&self) -> usize {

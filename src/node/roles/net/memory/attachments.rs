@@ -11,6 +11,8 @@ use crate::base::limits::{FRAME_BYTES_MAX, PRE_REPLICATION_BYTES_MIN};
 use crate::base::shared_bytes::STORED_IN_PLACE_LEN_MIN;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::heap::allocated;
+use crate::engine::command::demand::Demand;
+use crate::engine::command::{lookup, spec};
 use crate::node::roles::net::client::Client;
 use crate::node::roles::net::client::partial_argument::{CRLF_BYTES, PartialArgument};
 use crate::node::roles::net::client::verdict::{Request, Verdict};
@@ -76,7 +78,14 @@ pub(crate) fn separate(client: &mut Client) {
 
 /// Offers the command's attachments to the batch that it will enter, so that the batch refers to
 /// them instead of copying them.
-pub(crate) fn offer(client: &mut Client, pass: &mut Pass) {
+pub(crate) fn offer(client: &mut Client, argv: &[&[u8]], pass: &mut Pass) {
+    let bytes = client.parse.long_bytes();
+    let queued = client.session.transaction.as_ref().map_or(0, |it| it.commands.attached_bytes());
+    let copies = |id| Demand::of_command(spec(id), &argv[1..]).working_bytes() > bytes / 2;
+    // Shorter copies fit into the margin. A renamed command may be any.
+    if queued + bytes >= PRE_REPLICATION_BYTES_MIN && lookup(argv[0]).is_none_or(copies) {
+        client.parse.mark_long_copied();
+    }
     let batch = client.session.transaction.as_mut().map_or(&mut pass.writes, |it| &mut it.commands);
     batch.offer(client.parse.long());
 }

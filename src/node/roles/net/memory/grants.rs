@@ -8,7 +8,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::base::limits::REPLY_UNCHECKED_BYTES;
+use crate::base::limits::{PRE_REPLICATION_BYTES_MIN, REPLY_UNCHECKED_BYTES};
 use crate::net::ring::{Connection, Ring};
 use crate::node::memory::rule::timers::{RELEASE_MS, SLOW_MS, STALL_MS};
 use crate::node::memory::rule::{Ask, Decision, Demand, FREE_BYTES, Pace, Source, Turn, decide};
@@ -193,6 +193,13 @@ impl Grants {
         let earlier = self.loans.get(&key);
         usage.share_used -= earlier.map_or(0, Queued::bytes);
         usage.claimed = if at == Some(0) { 0 } else { usage.claimed };
+        let pressure = &env.shared.net.pressure;
+        usage.claimed += pressure.paused_bytes.load(Relaxed);
+        if need == Need::Input && held + bytes >= PRE_REPLICATION_BYTES_MIN {
+            // It may be copied, and each of the other nodes may be sending such a write here.
+            usage.claimed += (1 + env.shared.clients.other_members.get().len()) * (held + bytes);
+            usage.used += pressure.copy_bytes.load(Relaxed);
+        }
         let turn = match earlier.map(|it| it.content.source) {
             Some(Source::LastResort) => Turn::Overdue,
             _ => self.turn_for(client, at, usage.backlog_min(), env),
@@ -211,7 +218,7 @@ impl Grants {
             let since_ms = earlier.map_or(env.now.monotonic_ms, |it| it.content.since_ms);
             let shared = if source == Source::Share { held + bytes } else { 0 };
             let loan = Loan { transfer, source, since_ms };
-            self.loans.insert(key, Queued::new(loan, shared, &env.shared.net.pressure.share_bytes));
+            self.loans.insert(key, Queued::new(loan, shared, &pressure.share_bytes));
             if source != Source::Share {
                 self.turns[usize::from(client.remote.is_some())].get_or_insert(key);
             }

@@ -447,11 +447,11 @@ impl ClientMemory<'_> {
                 until_ms: env.now.monotonic_ms + RELEASE_MS,
                 in_use_max: in_use + release_slack(env),
             });
-            let is_request = remedy.is_some() && is_active && client.request_bytes() > bytes / 4;
+            let is_request = remedy.is_some() && is_active && client.request_capacity() > bytes / 4;
             if is_request {
                 client.abandon_request(env);
             }
-            // A complete request cannot be abandoned.
+            // A complete request without large arguments cannot be abandoned.
             if !is_request || client.size(ring) > size / 2 {
                 disconnect(ring, client, size, &cause, env);
             }

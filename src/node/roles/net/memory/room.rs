@@ -223,7 +223,7 @@ impl Room {
                 && (upload.progress.stalled_ms(position, env.now.monotonic_ms) < STALL_MS
                     || matches!(client.hold(), Hold::Queued(_)));
             if is_kept && self.turn.as_ref().is_none_or(|it| it.connection != connection) {
-                (held, next) = (held + held_bytes(client), next.max(next_bytes(client)));
+                (held, next) = (held + client.request_capacity(), next.max(next_bytes(client)));
             }
             is_kept
         });
@@ -297,16 +297,10 @@ fn can_propose(env: &Env) -> bool {
 #[inline]
 fn is_large(client: &Client, env: &Env) -> bool {
     env.shared.apply.room.large_bytes().is_some_and(|large| {
-        let bytes = held_bytes(client) + client.missing_bytes();
+        let bytes = client.request_capacity() + client.missing_bytes();
         let cache_bytes = env.shared.apply.planned_bound.load(Relaxed);
         bytes >= large && bytes <= env.request_bytes_max().min(cache_bytes)
     })
-}
-
-#[inline]
-fn held_bytes(client: &Client) -> usize {
-    let unfilled = client.partial_argument.as_ref().map_or(0, |it| it.capacity() - it.bytes());
-    client.request_bytes() + unfilled
 }
 
 /// What the client may allocate next: its argument, and a copy of a buffer that has to grow.

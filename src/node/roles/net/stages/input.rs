@@ -207,7 +207,7 @@ impl NetRole {
         bytes: usize,
     ) -> Result<(), Reason> {
         self.adopt_plain_client(client);
-        attachments::offer(client, &mut self.pass);
+        attachments::offer(client, argv, &mut self.pass);
         let dispatched = self.dispatch(ring, client, argv, bytes + client.parse.long_bytes());
         attachments::withdraw(client, &mut self.pass);
         dispatched

@@ -192,7 +192,7 @@ impl NetRole {
     fn reject_oversized(&mut self, ring: &mut Ring, client: &mut Client) -> Result<(), Reason> {
         gate::advance_reply_mode(client)?;
         self.reject(ring, client, &CommandError::RequestTooLarge.to_string());
-        client.parse = ParseState::default();
+        (client.parse, client.pre_replication) = (ParseState::default(), PreReplication::Due);
         client.requests += 1;
         Ok(())
     }

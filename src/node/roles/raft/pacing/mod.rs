@@ -102,8 +102,14 @@ impl Pacing {
     }
 
     /// Pre-replicates the large writes that need not wait.
-    pub(crate) fn start_large_writes(&mut self, ring: &mut Ring, member: &mut MemberState) {
-        self.large_writes.release(self.ticked_ms, |client, attachments| {
+    pub(crate) fn start_large_writes(
+        &mut self,
+        ring: &mut Ring,
+        member: &mut MemberState,
+        shared: &Shared,
+    ) {
+        let window = shared.ledger.pools().peer_window();
+        self.large_writes.release(window, self.ticked_ms, |client, attachments| {
             member.links.hand_out(ring, (client.stream, client.connection), attachments);
         });
     }

@@ -146,15 +146,46 @@ fn large_writes_start_in_order_as_credit_and_memory_allow() {
     let started = |writes: &mut LargeWrites, bytes: Option<usize>, now_ms| {
         writes.allowance = bytes.map(|bytes| Allowance { bytes, small_bytes: 0, bytes_max: 1000 });
         let mut all = Vec::new();
-        writes.release(now_ms, |client, values| all.push((client.stream, values.len())));
+        writes
+            .release(usize::MAX, now_ms, |client, values| all.push((client.stream, values.len())));
         all
     };
     assert_eq!(started(&mut writes, Some(0), 0), []);
     assert_eq!(started(&mut writes, Some(1), 0), [(1, 1)]);
-    writes.on_pre_replicated(client(1), 1000);
+    assert!(writes.on_pre_replicated(client(1), false, 1000));
     assert_eq!(started(&mut writes, Some(1), 1000), []);
     assert_eq!(started(&mut writes, Some(1), 1100), [(2, 1)]);
     values.pop();
     assert_eq!(started(&mut writes, Some(0), 1100), [(3, 0)], "its client has disconnected");
     assert_eq!(started(&mut writes, None, 1100), [(0, 1)]);
+}
+
+#[test]
+fn large_writes_share_a_window_and_are_offered_again_until_their_timeout() {
+    let client = |stream| ClientHandle { stream, connection: Connection::NONE };
+    let mut writes = LargeWrites::default();
+    let values = [0, 1, 2, 3].map(|number| {
+        let mut buffer = AlignedVec::new();
+        buffer.resize(100, 0);
+        let value = [Attachment { id: AttachmentId(number.into()), buffer: buffer.into() }];
+        writes.push(client(number), &value);
+        value
+    });
+    let started = |writes: &mut LargeWrites, now_ms| {
+        let mut all = Vec::new();
+        writes.release(150, now_ms, |client, _| all.push(client.stream));
+        all
+    };
+    assert_eq!(started(&mut writes, 0), [0, 1]);
+    assert!([0, 1].iter().all(|it| writes.on_pre_replicated(client(*it), false, 0)));
+    assert!(started(&mut writes, 999).is_empty());
+    assert!(writes.on_submitted(&values[0]));
+    assert_eq!(started(&mut writes, 999), [2]);
+    assert_eq!(started(&mut writes, 1000), [3], "the second waits for something else");
+    for now_ms in (1000..5000).step_by(400) {
+        assert!(!writes.on_pre_replicated(client(2), true, now_ms));
+        assert_eq!(started(&mut writes, now_ms + 400), [2]);
+    }
+    assert!(writes.on_pre_replicated(client(2), true, 5000));
+    assert!(started(&mut writes, 9000).is_empty());
 }

@@ -1,0 +1,120 @@
+//! A large write needs memory on every node. It waits for that, and is refused if it cannot fit.
+
+use std::sync::Arc;
+use std::thread;
+
+use super::client_memory::number;
+use super::oversized::store;
+use super::slow_output::{connect, expect};
+use crate::client::{Client, Value, encode};
+use crate::cluster::{Cluster, Layout, on_both_layouts};
+use crate::permit;
+use crate::process::peak_anonymous_memory;
+use crate::wait::{self, LONG};
+
+on_both_layouts!(
+    a_flood_through_all_nodes_is_only_slowed_down,
+    writes_that_fit_only_alone_run_or_are_refused,
+    a_write_is_refused_if_the_copy_of_its_argument_does_not_fit,
+);
+
+const MB: usize = 1_000_000;
+
+/// Has this many clients of each node send `requests`, and returns the last reply of each.
+fn send_everywhere(cluster: &Cluster, clients: usize, requests: &[Vec<u8>]) -> Vec<Value> {
+    thread::scope(|scope| {
+        let threads = Vec::from_iter([0, 1, 2].repeat(clients).into_iter().map(|node| {
+            let mut client = cluster.client(node);
+            scope.spawn(move || {
+                requests.iter().for_each(|it| client.send(it).unwrap());
+                requests.iter().map(|_| client.receive().unwrap()).last().unwrap()
+            })
+        }));
+        threads.into_iter().map(|it| it.join().unwrap()).collect()
+    })
+}
+
+fn check_unharmed(cluster: &mut Cluster) {
+    cluster.check_alive();
+    for node in cluster.iter() {
+        assert!(peak_anonymous_memory(node.pid()) < 256 << 20, "{}", node.log());
+        assert!(!node.log().contains("receiving a snapshot"), "{}", node.log());
+    }
+}
+
+/// Each entry is larger than what the log keeps for a follower.
+fn a_flood_through_all_nodes_is_only_slowed_down(layout: Layout) {
+    let _permit = permit::whole_machine();
+    let (mut cluster, value) = (store(layout, 100), vec![b'v'; 10 * MB]);
+    for command in [&[&b"SET"[..], b"string"][..], &[b"HSET", b"hash", b"field"]].repeat(2) {
+        let replies = send_everywhere(&cluster, 10, &[encode(&[command, &[&value]].concat())]);
+        assert!(!replies.iter().any(|it| matches!(it, Value::Error(_))), "{replies:?}");
+    }
+    check_unharmed(&mut cluster);
+}
+
+fn writes_that_fit_only_alone_run_or_are_refused(layout: Layout) {
+    let _permit = permit::whole_machine();
+    let (mut cluster, value) = (store(layout, 155), vec![b'v'; 30 * MB]);
+    let set = encode(&[b"SET", b"large", &value]);
+    for requests in [vec![set.clone()], vec![encode(&[b"MULTI"]), set, encode(&[b"EXEC"])]] {
+        for reply in send_everywhere(&cluster, 1, &requests) {
+            let text = format!("{reply:?}");
+            assert!(["OK", "OOM", "EXECABORT"].iter().any(|it| text.contains(it)), "{text}");
+        }
+        cluster.client(0).call("DEL large");
+    }
+    assert_eq!(cluster.client(0).call_argv(&[b"SET", b"large", &value]), Value::ok());
+    check_unharmed(&mut cluster);
+}
+
+fn a_write_is_refused_if_the_copy_of_its_argument_does_not_fit(layout: Layout) {
+    let _permit = permit::whole_machine();
+    let (mut cluster, value) = (store(layout, 178), vec![b'v'; 30 * MB]);
+    let mut client = cluster.client(1);
+    for command in [&[&b"RPUSH"[..], b"k"][..], &[b"XADD", b"k", b"*", b"field"]] {
+        let refusal = client.call_argv(&[command, &[&value]].concat()).text();
+        assert!(refusal.starts_with("OOM the request is too large"), "{refusal}");
+    }
+    assert_eq!(client.call_argv(&[b"RPUSH", b"k", &value[..10 * MB]]), Value::Integer(1));
+    check_unharmed(&mut cluster);
+}
+
+#[test]
+fn slow_readers_make_way_for_the_write_of_another_node() {
+    let _permit = permit::whole_machine();
+    let (mut cluster, list) = (store(Layout::Split, 140), vec![&[b'e'; 1000][..]; 2000]);
+    let mut admin = cluster.client(0);
+    admin.call_argv(&[&[&b"RPUSH"[..], b"list"], &list[..]].concat());
+    let (reply, slow) = (&encode(&list), Arc::new(()));
+    thread::scope(|scope| {
+        for mut reader in [(); 40].map(|()| connect(&cluster, "PING")) {
+            let slow = Arc::downgrade(&slow);
+            reader.send_command("LRANGE list 0 -1");
+            scope.spawn(move || drop(expect(&reader, reply, || slow.strong_count() > 0)));
+        }
+        wait::until_true("parked reads", LONG, || number(&mut admin, "mem_parked_replies") > MB);
+        let write = [&b"RPUSH"[..], b"large", &vec![b'v'; 32 * MB]];
+        assert_eq!(cluster.client(1).call_argv(&write), Value::Integer(1));
+        drop(slow);
+    });
+    check_unharmed(&mut cluster);
+}
+
+#[test]
+fn uploads_make_way_for_a_snapshot() {
+    let _permit = permit::whole_machine();
+    let mut cluster = store(Layout::Split, 160);
+    cluster.nodes[2].kill();
+    (0..2).for_each(|it| cluster[it].pause());
+    cluster.nodes[2].spawn();
+    let request = encode(&[b"SET", b"k", &vec![b'v'; 10 * MB]]);
+    let _uploads = [(); 12].map(|()| {
+        let mut client = Client::wait_for_port(cluster[2].port);
+        client.send(&request[..9 * MB]).unwrap();
+        client
+    });
+    (0..2).for_each(|it| cluster[it].resume());
+    cluster[2].wait_ready();
+    assert!(!cluster[2].log().contains("refusing the snapshot"), "{}", cluster[2].log());
+}
