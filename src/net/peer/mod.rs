@@ -42,7 +42,8 @@
 //! there from the ring's buffers, and a large one is received there directly.
 
 mod addresses;
-pub(crate) mod attachments;
+pub(crate) mod attachment_store;
+mod attachments;
 mod authentication;
 mod broadcast;
 mod echoes;
@@ -67,7 +68,7 @@ use std::sync::Arc;
 
 use rkyv::util::AlignedVec;
 
-use self::attachments::AttachmentStore;
+use self::attachment_store::AttachmentStore;
 use self::echoes::Forwarded;
 use self::error::{Address, LinkError};
 use self::greeting::Awaited;

@@ -15,7 +15,7 @@ use super::compaction::LogBudget;
 use super::member::MemberState;
 use crate::base::limits::{APPLY_LAG_MAX, SNAPSHOT_WINDOW_BYTES};
 use crate::engine::base::pools::Pool::{Clients, Replication};
-use crate::net::peer::attachments::ArrivalMemory;
+use crate::net::peer::attachment_store::ArrivalMemory;
 use crate::net::ring::Ring;
 use crate::node::memory::gauge::Unfilled;
 use crate::node::memory::rule::timers::{RETRY_MS_MAX, SURVEY_MS};
