@@ -25,6 +25,9 @@ pub(crate) const SLOW_MS: Millis = 1000;
 /// then too.
 pub(crate) const STALL_MS: Millis = 3000;
 
+/// The longest wait for memory that slow clients hold. They are disconnected within this time.
+pub(crate) const GIVE_WAY_MS: Millis = STALL_MS + SLOW_MS;
+
 /// How long resident memory is given to follow eviction, which takes defragmentation.
 pub(crate) const SETTLE_MS: Millis = 10_000;
 

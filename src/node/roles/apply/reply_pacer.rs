@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use crate::engine::base::pools::Pool;
 use crate::engine::base::reply::ReplyBound;
-use crate::node::memory::rule::timers::{SLOW_MS, STALL_MS};
+use crate::node::memory::rule::timers::GIVE_WAY_MS;
 use crate::node::memory::rule::{Decision, Demand, decide};
 use crate::node::memory::{Bound, gauge};
 use crate::node::shared::Shared;
@@ -97,7 +97,7 @@ fn make_room(bytes: usize) -> bool {
 
 /// Waits for the memory for `bytes`. The net roles disconnect slow clients before the timeout.
 fn pause(core: &mut Overseer, bytes: usize, is_over: impl Fn(&Shared) -> bool) {
-    let deadline = Instant::now() + Duration::from_millis(STALL_MS + SLOW_MS);
+    let deadline = Instant::now() + Duration::from_millis(GIVE_WAY_MS);
     let _pause = Queued::new((), bytes, &core.shared.net.pressure.paused_bytes);
     while !is_over(&core.shared) && Instant::now() < deadline {
         core.run_other_roles();

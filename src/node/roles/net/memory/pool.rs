@@ -19,7 +19,9 @@ use crate::engine::base::pools::Pool;
 use crate::engine::base::reply::Reply;
 use crate::net::resp::Arguments;
 use crate::net::ring::{Connection, Ring};
-use crate::node::memory::rule::timers::{CHECK_MS, RELEASE_MS, SLOW_MS, STALL_MS, SURVEY_MS};
+use crate::node::memory::rule::timers::{
+    CHECK_MS, GIVE_WAY_MS, RELEASE_MS, SLOW_MS, STALL_MS, SURVEY_MS,
+};
 use crate::node::memory::rule::{Ask, Decision, Demand, FREE_BYTES, Holders, Remedy, decide};
 use crate::node::memory::{Bound, Charge, gauge, sockets};
 use crate::node::roles::net::client::waits::{Cause, Hold};
@@ -187,7 +189,7 @@ impl ClientMemory<'_> {
         pool.paused_ms =
             match (env.shared.net.pressure.paused_bytes.load(Relaxed), pool.checked_ms - last_ms) {
                 (0, elapsed) => pool.paused_ms.saturating_sub(elapsed),
-                (_, elapsed) => (pool.paused_ms + elapsed.min(SURVEY_MS)).min(STALL_MS + SLOW_MS),
+                (_, elapsed) => (pool.paused_ms + elapsed.min(SURVEY_MS)).min(GIVE_WAY_MS),
             };
         if pool.window.bytes().is_some() {
             // Input fills the unused capacity of its buffer without any allocation.

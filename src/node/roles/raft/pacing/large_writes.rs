@@ -13,16 +13,13 @@ use rkyv::util::AlignedVec;
 use crate::base::attachment::{Attachment, AttachmentId};
 use crate::base::limits::TICK_MS;
 use crate::base::random::Random;
-use crate::node::memory::rule::timers::{RETRY_MS_MAX, SLOW_MS, STALL_MS};
+use crate::node::memory::rule::timers::{GIVE_WAY_MS, RETRY_MS_MAX, SLOW_MS};
 use crate::node::shared::mail::ClientHandle;
 use crate::numbers::Millis;
 use crate::raft::Allowance;
 
 /// The time from the end of a pre-replication until the leader's allowance reflects the write.
 const FEEDBACK_MS: Millis = 5 * TICK_MS;
-
-/// A member that has no memory disconnects its slow clients within this time.
-const REFUSAL_TIMEOUT_MS: Millis = STALL_MS + SLOW_MS;
 
 #[derive(Default)]
 pub(in crate::node::roles::raft) struct LargeWrites {
@@ -131,7 +128,7 @@ impl LargeWrites {
             return true;
         }
         let mut write = self.started.remove(at).write;
-        let is_overdue = now_ms >= *write.refused_ms.get_or_insert(now_ms) + REFUSAL_TIMEOUT_MS;
+        let is_overdue = now_ms >= *write.refused_ms.get_or_insert(now_ms) + GIVE_WAY_MS;
         if !is_overdue {
             // The writes of several nodes would otherwise collide again. Ids are random.
             let seed = write.buffers.first().map_or(0, |(id, _)| (id.0 >> 64) as u64);
