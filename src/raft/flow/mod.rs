@@ -77,7 +77,7 @@ impl Raft {
 
     /// Makes the leader [hold](Self::hold_below) batches while a responsive voter lacks more than
     /// this much of the log. A burst exceeds that by at most an eighth and one batch.
-    pub(crate) fn limit_lag(&mut self, bytes: usize) {
+    pub fn limit_lag(&mut self, bytes: usize) {
         self.flow.lag_max = Some(bytes);
     }
 

@@ -134,7 +134,7 @@ impl World {
             is_sending_snapshot: false,
         };
         let raft = &mut processes[pid].raft.raft;
-        raft.hold_below(raft.index_before_tail(LAG_BYTES));
+        raft.limit_lag(LAG_BYTES);
         host.monitor.tick(raft, &local);
         if !host.monitor.has_news() && now < host.ping_ms {
             return;
