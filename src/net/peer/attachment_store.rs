@@ -1,6 +1,7 @@
 //! The [attachments](super::attachments) that a node has or is receiving, and their memory.
+//!
+//! One transaction may have thousands, so the work for each must not depend on their number.
 
-use std::cell::Cell;
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Weak};
 
@@ -32,10 +33,11 @@ pub(crate) trait ArrivalMemory {
 /// The attachments known to this node.
 #[derive(Default)]
 pub(super) struct AttachmentStore {
-    pub(super) known: HashMap<AttachmentId, Known>,
+    known: HashMap<AttachmentId, Known>,
     /// The attachments that may still be retained, oldest first. `known` is too large to scan,
     /// since it has an entry for every large value.
     newest: VecDeque<AttachmentId>,
+    kept_bytes: usize,
     pub(super) arriving: Vec<Arriving>,
     pub(super) handed_out: Vec<HandedOut>,
     /// When to scan next for attachments that are no longer needed.
@@ -44,22 +46,21 @@ pub(super) struct AttachmentStore {
     pub(super) affordable_bytes: Option<usize>,
     pub(super) queued_bytes_max: Option<usize>,
     pub(super) memory: Option<Box<dyn ArrivalMemory>>,
-    /// The attachments that [are copied](AttachmentId::is_copied), until they are freed.
-    pub(super) copied: Vec<AttachmentId>,
+    /// The sizes of those that [are copied](AttachmentId::is_copied), until they are freed.
+    copied: HashMap<AttachmentId, usize>,
+    copied_bytes: usize,
     /// Something has not fit since [`super::Links::take_shortage`] was last called.
     pub(super) is_short: bool,
     /// What is yet to arrive of large frames.
     pub(super) missing_frame_bytes: usize,
 }
 
-pub(super) struct Known {
+struct Known {
     /// A strong reference that retains the attachment until a message references it.
-    pub(super) kept: Option<Arc<AlignedVec>>,
-    pub(super) buffer: Weak<AlignedVec>,
-    /// Whether a message has referenced the attachment since it arrived.
-    is_named: Cell<bool>,
-    pub(super) from: MemberId,
-    pub(super) since_ms: Millis,
+    kept: Option<Arc<AlignedVec>>,
+    buffer: Weak<AlignedVec>,
+    from: MemberId,
+    since_ms: Millis,
     /// Those of the first pieces, once they have been sent.
     checksums: SmallVec<[u32; 4]>,
 }
@@ -76,23 +77,14 @@ pub(super) struct Arriving {
 
 impl AttachmentStore {
     pub(super) fn find(&self, id: AttachmentId) -> Option<Arc<AlignedVec>> {
-        let known = self.known.get(&id)?;
-        known.is_named.set(true);
-        known.buffer.upgrade()
+        self.known.get(&id)?.buffer.upgrade()
     }
 
-    /// Keeps what a message with missing attachments has found, for its retransmission. Otherwise
-    /// each attempt would lack what the one before it had.
-    pub(super) fn keep_for_retransmission(&self) {
-        for known in self.newest.iter().filter_map(|id| self.known.get(id)) {
-            if known.buffer.strong_count() == 1 {
-                known.is_named.set(false);
-            }
-        }
+    pub(super) fn knows(&self, id: AttachmentId) -> bool {
+        self.known.contains_key(&id)
     }
 
     /// Whether the store itself is retaining this attachment.
-    #[cfg(test)]
     pub(super) fn keeps(&self, id: AttachmentId) -> bool {
         self.known.get(&id).is_some_and(|known| known.kept.is_some())
     }
@@ -108,27 +100,49 @@ impl AttachmentStore {
         self.known.entry(attachment.id).or_insert_with(|| Known {
             kept: None,
             buffer: Arc::downgrade(&attachment.buffer),
-            is_named: Cell::new(true),
             from,
             since_ms,
             checksums: SmallVec::new(),
         });
     }
 
-    pub(super) fn keep(
-        &mut self,
-        id: AttachmentId,
-        buffer: Arc<AlignedVec>,
-        from: MemberId,
-        now_ms: Millis,
-    ) {
-        let (weak, is_named) = (Arc::downgrade(&buffer), Cell::new(false));
-        let (kept, checksums) = (Some(buffer), SmallVec::new());
-        let known = Known { kept, buffer: weak, is_named, from, since_ms: now_ms, checksums };
-        self.known.insert(id, known);
-        self.track_copy(id);
-        self.newest.retain(|other| *other != id);
+    /// Retains an attachment that has arrived, until it is [released](Self::release).
+    pub(super) fn keep(&mut self, attachment: Attachment, from: MemberId, now_ms: Millis) {
+        let id = attachment.id;
+        self.release(id);
+        if self.known.remove(&id).is_some() {
+            self.newest.retain(|other| *other != id);
+        }
+        self.note(&attachment, from, now_ms);
+        self.count_copy(&attachment);
+        self.kept_bytes += attachment.buffer.len();
+        self.known.entry(id).and_modify(|it| it.kept = Some(attachment.buffer));
         self.newest.push_back(id);
+    }
+
+    /// Leaves an attachment to whatever else holds it, such as the log.
+    pub(super) fn release(&mut self, id: AttachmentId) {
+        let Some(kept) = self.known.get_mut(&id).and_then(|it| it.kept.take()) else { return };
+        self.kept_bytes -= kept.len();
+        if Arc::strong_count(&kept) == 1 {
+            self.forget_copy(id);
+        }
+    }
+
+    /// Releases the oldest attachment if it has arrived by then. Returns whether there was one.
+    fn release_oldest(&mut self, arrived_ms: Millis) -> bool {
+        while let Some(&id) = self.newest.front() {
+            let since_ms = self.known.get(&id).filter(|it| it.kept.is_some()).map(|it| it.since_ms);
+            if since_ms > Some(arrived_ms) {
+                break;
+            }
+            self.newest.pop_front();
+            if since_ms.is_some() {
+                self.release(id);
+                return true;
+            }
+        }
+        false
     }
 
     /// Sends the piece that starts at `at` and returns the offset of the next one.
@@ -160,46 +174,66 @@ impl AttachmentStore {
     /// Whether a buffer of this size may arrive. Attachments whose entry is overdue make way.
     pub(super) fn admit(&mut self, len: usize, now_ms: Millis) -> bool {
         loop {
-            let bytes = len + self.count_copies();
+            let bytes = len + self.report_copies();
             if self.memory.as_mut().is_none_or(|it| it.fits(bytes)) {
                 return true;
             }
             self.is_short = true;
-            let oldest = self.newest.front().and_then(|id| self.known.get_mut(id));
-            let is_overdue = |it: &&mut Known| now_ms >= it.since_ms + PRE_REPLICATION_TIMEOUT_MS;
-            let Some(oldest) = oldest.filter(is_overdue) else { return false };
-            oldest.kept = None;
-            self.newest.pop_front();
+            if !self.release_oldest(now_ms.saturating_sub(PRE_REPLICATION_TIMEOUT_MS)) {
+                return false;
+            }
         }
     }
 
     /// Reports and returns the memory that must stay free for copies. No entry can wait for it,
     /// since later entries would keep theirs.
-    pub(super) fn count_copies(&mut self) -> usize {
+    pub(super) fn report_copies(&mut self) -> usize {
         let arriving = self.arriving.iter().filter(|it| it.id.is_copied());
-        let mut bytes = arriving.map(|it| it.len).sum();
-        self.copied.retain(|id| {
-            let buffer = self.known.get(id).and_then(|it| it.buffer.upgrade());
-            buffer.inspect(|it| bytes += it.len()).is_some()
-        });
+        let bytes = self.copied_bytes + arriving.map(|it| it.len).sum::<usize>();
         self.memory.iter_mut().for_each(|it| it.set_copies(bytes));
         bytes
     }
 
-    pub(super) fn track_copy(&mut self, id: AttachmentId) {
-        if id.is_copied() && !self.copied.contains(&id) {
-            self.copied.push(id);
+    pub(super) fn count_copy(&mut self, Attachment { id, buffer }: &Attachment) {
+        if id.is_copied() && self.copied.insert(*id, buffer.len()).is_none() {
+            self.copied_bytes += buffer.len();
         }
     }
 
-    /// Stops keeping those of the attachments that have come from this member.
-    pub(super) fn discard(&mut self, from: MemberId, ids: &[AttachmentId]) {
-        self.arriving.retain(|it| it.from != from || !ids.contains(&it.id));
-        for id in ids {
-            if let Some(known) = self.known.get_mut(id).filter(|it| it.from == from) {
-                known.kept = None;
+    pub(super) fn forget_copy(&mut self, id: AttachmentId) {
+        self.copied_bytes -= self.copied.remove(&id).unwrap_or(0);
+    }
+
+    /// Stops keeping an attachment, if it has come from this member.
+    pub(super) fn discard(&mut self, id: AttachmentId, from: MemberId) {
+        self.arriving.retain(|it| (it.id, it.from) != (id, from));
+        if self.known.get(&id).is_some_and(|it| it.from == from) {
+            self.release(id);
+        }
+    }
+
+    /// Forgets the copies of the attachments that have been freed.
+    pub(super) fn tick(&mut self) {
+        let is_freed = |id| self.known.get(id).is_none_or(|it| it.buffer.strong_count() == 0);
+        for id in Vec::from_iter(self.copied.keys().filter(|id| is_freed(*id)).copied()) {
+            self.forget_copy(id);
+        }
+        self.report_copies();
+    }
+
+    /// Releases the attachments that have expired, given their sender and time of arrival. Returns
+    /// whether any attachment is no longer known.
+    pub(super) fn expire(&mut self, has_expired: impl Fn(MemberId, Millis) -> bool) -> bool {
+        for id in std::mem::take(&mut self.newest) {
+            if self.known.get(&id).is_some_and(|it| has_expired(it.from, it.since_ms)) {
+                self.release(id);
+            } else if self.keeps(id) {
+                self.newest.push_back(id);
             }
         }
+        let former = self.known.len();
+        self.known.retain(|_, it| it.buffer.strong_count() > 0);
+        self.known.len() < former
     }
 
     pub(super) fn report_unfilled(&mut self) {
@@ -214,27 +248,14 @@ impl AttachmentStore {
     }
 
     pub(super) fn unreferenced_bytes(&self) -> usize {
-        let known = self.newest.iter().filter_map(|id| self.known.get(id));
-        let kept = known.filter(|it| !it.is_named.get()).filter_map(|it| it.kept.as_ref());
-        kept.map(|buffer| buffer.len()).chain(self.arriving.iter().map(|it| it.len)).sum()
+        self.kept_bytes + self.arriving.iter().map(|it| it.len).sum::<usize>()
     }
 
-    /// Leaves the referenced attachments to the log, which accounts for them and can free them.
-    pub(super) fn release_referenced(&mut self) {
-        self.newest.retain(|id| {
-            let Some(known) = self.known.get_mut(id) else { return false };
-            known.kept.take_if(|_| known.is_named.get());
-            known.kept.is_some()
-        });
-    }
-
-    /// Releases the referenced attachments, and then the oldest until at most `bytes` are left.
+    /// Releases the oldest attachments until at most `bytes` are left.
     pub(super) fn shrink_to(&mut self, bytes: usize) {
-        self.release_referenced();
         while self.unreferenced_bytes() > bytes {
-            match self.newest.pop_front().and_then(|id| self.known.get_mut(&id)) {
-                Some(oldest) => oldest.kept = None,
-                None => drop(self.arriving.remove(0)),
+            if !self.release_oldest(Millis::MAX) {
+                self.arriving.remove(0);
             }
         }
     }

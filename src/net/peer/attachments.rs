@@ -22,8 +22,8 @@
 //! piece, up to [`ATTACHMENTS_KEPT_BYTES`] in total if it has the memory and no entry needs that.
 //! After that, an attachment is available only while the log, a value or a reply holds it.
 
-use std::collections::{HashMap, VecDeque};
-use std::sync::Arc;
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, HashSet, VecDeque};
 
 use rkyv::util::AlignedVec;
 
@@ -58,12 +58,19 @@ pub(super) struct HandedOut {
     is_refused: bool,
 }
 
+/// How far an attachment has come on its way to a peer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Queued,
+    /// It is in flight on the open link.
+    Sent,
+    Held,
+}
+
 /// Which attachments a peer has, and which are being sent to it.
 #[derive(Default)]
 pub(super) struct PeerAttachments {
-    /// True if the peer has acknowledged the attachment, false if it is still in flight on the open
-    /// link.
-    has: HashMap<AttachmentId, bool>,
+    stages: HashMap<AttachmentId, Stage>,
     /// The attachments to send, each with the number of bytes sent so far.
     queue: VecDeque<(Attachment, usize)>,
     /// When the link last accepted a piece or the peer last acknowledged one, in this node's
@@ -80,12 +87,14 @@ impl PeerAttachments {
     pub(super) fn interrupt(&mut self) {
         self.queue.clear();
         self.abandon_piece();
-        self.has.retain(|_, is_confirmed| *is_confirmed);
+        self.stages.retain(|_, stage| *stage == Stage::Held);
     }
 
     fn forget(&mut self, ids: &[AttachmentId]) {
-        self.has.retain(|id, _| !ids.contains(id));
-        self.queue.retain(|(attachment, _)| !ids.contains(&attachment.id));
+        for id in ids {
+            self.stages.remove(id);
+        }
+        self.queue.retain(|(attachment, _)| self.stages.contains_key(&attachment.id));
     }
 
     pub(super) fn is_inside_piece(&self) -> bool {
@@ -105,7 +114,7 @@ impl PeerAttachments {
 
     #[cfg(test)]
     pub(super) fn has(&self, id: AttachmentId) -> bool {
-        self.has.contains_key(&id)
+        self.stages.contains_key(&id)
     }
 
     fn queued_bytes(&self) -> usize {
@@ -113,7 +122,7 @@ impl PeerAttachments {
     }
 
     fn is_due(&self, id: AttachmentId) -> bool {
-        self.has.get(&id) == Some(&false) || self.queue.iter().any(|(it, _)| it.id == id)
+        self.stages.get(&id).is_some_and(|it| *it != Stage::Held)
     }
 }
 
@@ -169,11 +178,11 @@ impl Links {
         // The client holds them until its command is in the log.
         for attachment in attachments {
             self.store.note(attachment, me, since_ms);
-            self.store.track_copy(attachment.id);
+            self.store.count_copy(attachment);
         }
         let ids: Vec<_> = attachments.iter().map(|attachment| attachment.id).collect();
         if ids.iter().any(|id| id.is_copied()) && !self.store.admit(0, since_ms) {
-            self.store.copied.retain(|id| !ids.contains(id));
+            ids.iter().for_each(|id| self.store.forget_copy(*id));
             let (stream, connection) = client;
             return self.events.push_back(LinkEvent::HandedOut {
                 stream,
@@ -186,7 +195,7 @@ impl Links {
                 peer.attachments.moved_awake_ms = self.awake_ms;
             }
             let queued = peer.attachments.queued_bytes();
-            let PeerAttachments { has, queue, .. } = &mut peer.attachments;
+            let PeerAttachments { stages, queue, .. } = &mut peer.attachments;
             // A slow peer receives them later, with the message that references them.
             if peer.is_slow
                 || queued >= self.store.queued_bytes_max.unwrap_or(ATTACHMENTS_KEPT_BYTES)
@@ -195,8 +204,8 @@ impl Links {
             }
             for attachment in attachments {
                 // A delayed command pre-replicates its attachments again, so skip duplicates.
-                let is_queued = queue.iter().any(|(it, _)| it.id == attachment.id);
-                if !is_queued && !has.contains_key(&attachment.id) {
+                if let Entry::Vacant(stage) = stages.entry(attachment.id) {
+                    stage.insert(Stage::Queued);
                     queue.push_back((attachment.clone(), 0));
                 }
             }
@@ -216,14 +225,14 @@ impl Links {
     pub(crate) fn hand_on(&mut self, ring: &mut Ring) {
         for peer in self.peers.iter_mut().filter(|peer| !peer.attachments.queue.is_empty()) {
             let Some(connection) = peer.consensus.open() else { continue };
-            let PeerAttachments { has, queue, moved_awake_ms, .. } = &mut peer.attachments;
+            let PeerAttachments { stages, queue, moved_awake_ms, .. } = &mut peer.attachments;
             while ring.queued_bytes(connection) < ATTACHMENT_QUEUE_BYTES
                 && let Some((attachment, sent)) = queue.front_mut()
             {
                 *sent = self.store.send_piece(ring, connection, attachment, *sent);
                 *moved_awake_ms = self.awake_ms;
                 if *sent == attachment.buffer.len() {
-                    has.insert(attachment.id, false);
+                    stages.insert(attachment.id, Stage::Sent);
                     queue.pop_front();
                 }
             }
@@ -274,7 +283,7 @@ impl Links {
     }
 
     fn withdraw(&mut self, ring: &mut Ring, ids: &[AttachmentId]) {
-        self.store.copied.retain(|id| !ids.contains(id));
+        ids.iter().for_each(|id| self.store.forget_copy(*id));
         for position in 0..self.peers.len() {
             self.peers[position].attachments.forget(ids);
             self.report_missing(ring, position, ids.to_vec());
@@ -283,7 +292,9 @@ impl Links {
 
     /// The peers that have acknowledged all of these attachments.
     fn holders(&self, ids: &[AttachmentId]) -> impl Iterator<Item = &Peer> {
-        let has = |peer: &&Peer| ids.iter().all(|id| peer.attachments.has.get(id) == Some(&true));
+        let has = |peer: &&Peer| {
+            ids.iter().all(|id| peer.attachments.stages.get(id) == Some(&Stage::Held))
+        };
         self.peers.iter().filter(has)
     }
 
@@ -320,16 +331,17 @@ impl Links {
         let is_it = |peer: &&mut Peer| peer.consensus.open() == Some(to);
         let Some(peer) = self.peers.iter_mut().find(is_it) else { return };
         for attachment in attached {
-            if !peer.attachments.has.contains_key(&attachment.id) {
+            let PeerAttachments { stages, queue, .. } = &mut peer.attachments;
+            if stages.get(&attachment.id).is_none_or(|it| *it == Stage::Queued) {
                 // The peer may later reference it in a message to this node.
                 self.store.note(attachment, self.identity.member, self.now_ms);
-                let queue = &mut peer.attachments.queue;
-                let position = queue.iter().position(|(it, _)| it.id == attachment.id);
+                let position = stages
+                    .insert(attachment.id, Stage::Sent)
+                    .and_then(|_| queue.iter().position(|(it, _)| it.id == attachment.id));
                 let mut sent = position.and_then(|it| queue.remove(it)).map_or(0, |(_, sent)| sent);
                 while sent < attachment.buffer.len() {
                     sent = self.store.send_piece(ring, to, attachment, sent);
                 }
-                peer.attachments.has.insert(attachment.id, false);
             }
         }
     }
@@ -354,14 +366,18 @@ impl Links {
             AttachmentMessage::Held { ids, by } => {
                 self.peers[position].attachments.moved_awake_ms = self.awake_ms;
                 for peer in self.peers.iter_mut().filter(|peer| by.contains(&peer.id.0)) {
-                    peer.attachments.has.extend(ids.iter().map(|id| (*id, true)));
+                    peer.attachments.stages.extend(ids.iter().map(|id| (*id, Stage::Held)));
                 }
-                self.complete_pre_replications(ring);
+                // They arrive in order. The next tick covers any exception.
+                if self.store.handed_out.iter().any(|it| it.ids.last() == ids.last()) {
+                    self.complete_pre_replications(ring);
+                }
             }
             AttachmentMessage::Lacking { ids } => {
                 let Peer { id: from, is_voter, ref mut attachments, .. } = self.peers[position];
                 attachments.forget(&ids);
-                self.store.discard(from, &ids);
+                ids.iter().for_each(|id| self.store.discard(*id, from));
+                let ids: HashSet<_> = ids.into_iter().collect();
                 for pending in &mut self.store.handed_out {
                     pending.is_refused |= is_voter && pending.ids.iter().any(|id| ids.contains(id));
                 }
@@ -452,7 +468,7 @@ impl Links {
             let buffer = AlignedVec::with_capacity(len);
             store.arriving.push(Arriving { id, from, over, buffer, len });
             store.report_unfilled();
-            store.count_copies();
+            store.report_copies();
         }
         let has_gap = |it: &Arriving| {
             (it.id, it.from) == (id, from) && (it.buffer.len(), it.len) != (at, len)
@@ -481,9 +497,9 @@ impl Links {
             return Err(FrameError::Payload);
         }
         if buffer.len() == len {
-            let whole = store.arriving.remove(found);
-            store.keep(id, Arc::new(whole.buffer), peer.id, self.now_ms);
-            peer.attachments.has.insert(id, true);
+            let buffer = store.arriving.remove(found).buffer.into();
+            store.keep(Attachment { id, buffer }, peer.id, self.now_ms);
+            peer.attachments.stages.insert(id, Stage::Held);
             let by = vec![self.identity.member.0];
             self.answer_attachment(ring, position, AttachmentMessage::Held { ids: vec![id], by });
         }
@@ -507,9 +523,8 @@ impl Links {
             self.complete_pre_replications(ring);
         }
         self.report_partial_frames();
-        self.store.count_copies();
         let Self { store, peers, now_ms, .. } = self;
-        store.release_referenced();
+        store.tick();
         if *now_ms < store.next_scan_ms {
             return;
         }
@@ -519,17 +534,10 @@ impl Links {
             peer_of(it.from).is_some_and(|peer| peer.consensus.open() == it.over)
         };
         store.arriving.retain_mut(goes_on);
-        let former = store.known.len();
-        store.known.retain(|_, known| {
-            let sent_ms = peer_of(known.from).map_or(0, |peer| peer.attachments.sent_piece_ms);
-            if known.since_ms.max(sent_ms) + ATTACHMENT_KEPT_MS < *now_ms {
-                known.kept = None;
-            }
-            known.buffer.strong_count() > 0
-        });
-        if store.known.len() < former {
+        let sent_ms = |from| peer_of(from).map_or(0, |peer| peer.attachments.sent_piece_ms);
+        if store.expire(|from, at_ms| at_ms.max(sent_ms(from)) + ATTACHMENT_KEPT_MS < *now_ms) {
             for peer in peers {
-                peer.attachments.has.retain(|id, _| store.known.contains_key(id));
+                peer.attachments.stages.retain(|id, _| store.knows(*id));
             }
         }
     }

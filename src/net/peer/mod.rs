@@ -63,6 +63,7 @@ mod split;
 mod vitals;
 mod warnings;
 
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -547,14 +548,17 @@ impl Links {
             return self.on_reply(ring, (position, purpose), frame::decode(frame)?);
         }
         self.peers[position].received_bytes += frame.len() as u64;
-        let frame = match frame::decode_with(frame, &|id| self.store.find(id)) {
+        let named = RefCell::new(Vec::new());
+        let find = |id| self.store.find(id).inspect(|_| named.borrow_mut().push(id));
+        let frame = match frame::decode_with(frame, &find) {
+            // The others stay, or each retransmission would lack what the one before it had.
             Err(FrameError::Lacking(ids)) => {
-                self.store.keep_for_retransmission();
                 self.report_missing(ring, position, ids);
                 return Ok(());
             }
             frame => frame?,
         };
+        named.into_inner().into_iter().for_each(|id| self.store.release(id));
         let (peer, link) = (&self.peers[position], self.peers[position].link(purpose));
         match (frame, purpose) {
             (Frame::Proof(tag), _) if link.proofs.is_some() => {

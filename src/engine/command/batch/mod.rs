@@ -48,6 +48,8 @@ pub struct Batch {
     /// The attachments of all commands, in argument order.
     #[rkyv(with = Skip)]
     attached: Vec<Attachment>,
+    #[rkyv(with = Skip)]
+    attached_bytes: usize,
     /// Buffers whose contents can be attached instead of copied. See [`Batch::offer`].
     #[rkyv(with = Skip)]
     offered: Vec<Attachment>,
@@ -235,7 +237,15 @@ impl Batch {
     pub fn append(&mut self, other: &Batch) {
         self.shape.extend_from_slice(&other.shape);
         self.blob.extend_from_slice(&other.blob);
-        self.attached.extend_from_slice(&other.attached);
+        self.attach(&other.attached);
+    }
+
+    #[inline]
+    fn attach(&mut self, attachments: &[Attachment]) {
+        for attachment in attachments {
+            self.attached_bytes += attachment.buffer.len();
+            self.attached.push(attachment.clone());
+        }
     }
 
     /// Offers buffers that may contain long arguments of subsequent commands. Such arguments become
@@ -250,6 +260,7 @@ impl Batch {
 
     /// Takes the attachments that belong to the archive.
     pub(crate) fn take_attached(&mut self) -> Vec<Attachment> {
+        self.attached_bytes = 0;
         std::mem::take(&mut self.attached)
     }
 
@@ -279,15 +290,17 @@ impl Batch {
         let at = self.shape.len();
         let before = self.attached.len();
         self.push_marked(marks, command, database, &[]);
+        let shortest = offered.iter().map(|it| it.buffer.len()).min();
         for arg in args {
+            let candidates = if Some(arg.len()) < shortest { &[] } else { &offered[..] };
             let is_it = |it: &&Attachment| {
                 (it.buffer.as_ptr(), it.buffer.len()) == (arg.as_ptr(), arg.len())
             };
             let mut len = u32::try_from(arg.len()).expect("invariant: the parser bounds lengths");
-            if let Some(attachment) = offered.iter().find(is_it) {
+            if let Some(attachment) = candidates.iter().find(is_it) {
                 len |= ATTACHED;
                 self.blob.extend_from_slice(&attachment.id.0.to_le_bytes());
-                self.attached.push(attachment.clone());
+                self.attach(std::slice::from_ref(attachment));
             } else {
                 self.blob.extend_from_slice(arg);
             }
@@ -318,7 +331,7 @@ impl Batch {
 
     #[inline]
     pub(crate) fn attached_bytes(&self) -> usize {
-        self.attached.iter().map(|attachment| attachment.buffer.len()).sum()
+        self.attached_bytes
     }
 
     #[inline]
@@ -348,6 +361,7 @@ impl Batch {
         self.shape.clear();
         self.blob.clear();
         self.attached.clear();
+        self.attached_bytes = 0;
     }
 
     /// Serializes the batch into the payload of a log entry.
@@ -605,7 +619,7 @@ impl<'a> Commands<'a> {
         (0..count).for_each(|_| self.skip_next());
         to.shape.extend_from_slice(&shape[..shape.len() - self.shape.len()]);
         to.blob.extend_from_slice(&blob[..blob.len() - self.blob.len()]);
-        to.attached.extend_from_slice(&attached[..attached.len() - self.attached.len()]);
+        to.attach(&attached[..attached.len() - self.attached.len()]);
     }
 
     /// A cheap guess at whether several commands remain: true if `shape` is long enough for two

@@ -205,6 +205,27 @@ fn a_referenced_attachment_is_freed_with_its_message() {
 }
 
 #[test]
+fn thousands_of_attachments_are_counted_until_their_message_arrives() {
+    let mut pair = Pair::up();
+    let mut all = Vec::from_iter((0..5000).map(|id| attachment(id, 100)));
+    all.iter_mut().step_by(2).for_each(|it| it.id.mark_copied());
+    pair.dialler.hand_out(&mut pair.ring, (3, Connection::NONE), &all);
+    pair.run(Pair::is_pre_replicated);
+    let counts = |pair: &mut Pair| {
+        pair.acceptor.store.tick();
+        (pair.acceptor.early_attachment_bytes(), pair.acceptor.store.report_copies())
+    };
+    assert_eq!(counts(&mut pair), (500_000, 250_000));
+    pair.acceptor.shed_attachments(400_000);
+    assert_eq!(counts(&mut pair), (400_000, 200_000));
+    pair.dialler.send(&mut pair.ring, naming_all(&all[1000..]));
+    pair.run(|pair| !pair.attached().is_empty());
+    assert_eq!(counts(&mut pair), (0, 200_000));
+    pair.events.clear();
+    assert_eq!(counts(&mut pair), (0, 0));
+}
+
+#[test]
 fn a_sender_that_dies_leaves_nothing_behind() {
     let mut pair = Pair::up();
     pair.hand_out(&attachment(5, LEN));

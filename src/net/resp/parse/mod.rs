@@ -161,6 +161,7 @@ pub struct ParseState {
     /// Arguments that were received into separate buffers, with the input offsets at which they
     /// would start.
     long: Vec<(usize, Attachment)>,
+    long_bytes: usize,
     /// What is left of an abandoned request: some bytes, and the number of arguments after them.
     skipped: Option<(usize, i64)>,
 }
@@ -201,8 +202,8 @@ impl ParseState {
     /// Supplies the argument at offset `start` from a separate buffer. The input continues with the
     /// bytes after the argument's CRLF.
     pub(crate) fn put_long(&mut self, start: usize, argument: Attachment) {
-        self.bytes_min = 0;
-        self.cut = None;
+        (self.bytes_min, self.rest, self.cut) = (start, (start, self.rest.1 - 1), None);
+        self.long_bytes += argument.buffer.len();
         self.long.push((start, argument));
     }
 
@@ -218,7 +219,7 @@ impl ParseState {
 
     /// The total size of the separately buffered arguments.
     pub(crate) fn long_bytes(&self) -> usize {
-        self.long.iter().map(|(_, argument)| argument.buffer.len()).sum()
+        self.long_bytes
     }
 
     pub(crate) fn mark_long_copied(&mut self) {
@@ -228,6 +229,7 @@ impl ParseState {
     /// Releases the separately buffered arguments. Call this once the request is consumed.
     pub(crate) fn drop_long(&mut self) {
         self.long.clear();
+        self.long_bytes = 0;
     }
 }
 
@@ -355,10 +357,11 @@ fn parse_arguments(
             return Ok(incomplete(state, at, count - done));
         };
         if !state.long.is_empty()
-            && let Some((_, argument)) = state.long.iter().find(|(place, _)| *place == start)
+            && let Ok(found) = state.long.binary_search_by_key(&start, |(place, _)| *place)
         {
             if let Some(arguments) = &mut arguments {
-                arguments.long.push((arguments.ranges.len(), Arc::clone(&argument.buffer)));
+                let buffer = Arc::clone(&state.long[found].1.buffer);
+                arguments.long.push((arguments.ranges.len(), buffer));
                 arguments.push(start..start);
             }
             at = start;

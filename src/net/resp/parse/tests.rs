@@ -192,6 +192,24 @@ fn a_large_argument_can_use_a_separate_buffer() {
 }
 
 #[test]
+fn scanning_and_skipping_continue_after_a_separate_argument() {
+    let front = b"*3\r\n$3\r\nDEL\r\n$300\r\n";
+    let after_long = || {
+        let (mut state, id) = (ParseState::default(), crate::base::attachment::AttachmentId(1));
+        assert_eq!(scan(front, &limits(), &mut state), Ok(Parsed::Incomplete));
+        state.put_long(front.len(), Attachment { id, buffer: AlignedVec::new().into() });
+        state
+    };
+    // Neither may look at the front again.
+    let input = [&vec![0; front.len()][..], b"$1\r\nk\r\n*1\r\n"].concat();
+    let consumed = input.len() - 4;
+    assert_eq!(scan(&input, &limits(), &mut after_long()), Ok(Parsed::Request { consumed }));
+    let mut state = after_long();
+    assert!(state.abandon());
+    assert_eq!(skip(&input, &limits(), &mut state), Ok(Parsed::Empty { consumed: consumed - 1 }));
+}
+
+#[test]
 fn a_scan_finds_the_end_of_a_request_however_it_is_cut() {
     let request = b"*3\r\n$3\r\nDEL\r\n$0\r\n\r\n$12\r\n$1\r\nk\r\n*1\r\n-\r\n";
     let input = [&request[..], b"*1\r\n"].concat();
