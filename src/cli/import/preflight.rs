@@ -262,17 +262,23 @@ pub(crate) fn check(
             let limit = Limit { shard: info, label: &label, way };
             let added = limit.check(&demand, inventory, ignores_size)?;
             let Demand { used, staying, pinned, bound, .. } = demand;
-            if !ignores_size {
-                let Parts { largest, excess, .. } = inventory.parts;
-                let is_exact = used == staying && target.shards().len() == 1;
-                check_element(if is_exact { excess } else { largest }, added + pinned, info)?;
+            let Parts { largest, excess, .. } = inventory.parts;
+            let is_exact = used == staying && target.shards().len() == 1;
+            let element = if is_exact { excess } else { largest };
+            if !ignores_size && !can_decode(element, added + pinned, info) {
+                return Err(Error::Failed(format!(
+                    "the data does not fit into memory: there is no room to decode a huge element \
+                     ({} more); raise the memory limit, or try anyway with --ignore-size",
+                    HumanBytes(element)
+                )));
             }
             if added + staying > bound {
                 let problem = limit.describe(&demand, inventory, bound);
                 let effect = "It may evict keys or refuse writes";
                 target.console.say(format!("Warning: {problem}. {effect}."));
             }
-            has_spare_room &= used.max(added + staying) + inventory.largest_key <= bound;
+            let with_copy = used.max(added + staying) + inventory.largest_key;
+            has_spare_room &= with_copy <= bound && can_decode(largest, with_copy, info);
         }
     }
     if way != Way::Follow && target.limits_ttls() {
@@ -353,16 +359,9 @@ impl Limit<'_> {
 }
 
 /// A node holds an element twice while it decodes it.
-fn check_element(bytes: u64, data_bytes: u64, shard: &Info) -> Result {
+fn can_decode(bytes: u64, data_bytes: u64, shard: &Info) -> bool {
     let ceiling = shard.number("mem_ceiling").filter(|it| *it > 0 && bytes > 0);
-    if ceiling.is_none_or(|it| data_bytes + bytes <= Pools::of(it).decode_below()) {
-        return Ok(());
-    }
-    Err(Error::Failed(format!(
-        "the data does not fit into memory: there is no room to decode a huge element ({} more); \
-         raise the memory limit, or try anyway with --ignore-size",
-        HumanBytes(bytes)
-    )))
+    ceiling.is_none_or(|it| data_bytes + bytes <= Pools::of(it).decode_below())
 }
 
 /// The data that a shard's memory can hold, and the data above which it evicts or refuses writes.

@@ -18,6 +18,7 @@ use super::store::{BATCH_KEYS, KeySet, Request, Store, quote};
 use crate::base::limits::ATTACHMENT_KEPT_MS;
 use crate::cli::job::{Error, Result, count, random_id};
 use crate::client::{self, Reply};
+use crate::engine::base::rdb::OVERSIZED_BYTES;
 use crate::engine::base::slot::key_slot;
 use crate::engine::export::rdb::file::{PART_BYTES, Part};
 use crate::engine::export::stored::NO_DICTIONARY;
@@ -149,12 +150,16 @@ impl<'t, 'a> Writer<'t, 'a> {
         if is_full || part.database != self.database {
             self.send_batch()?;
         }
-        if part.database != self.database || !is_last {
+        let needs_room = self.deletes_first && part.payload.len() >= OVERSIZED_BYTES;
+        if part.database != self.database || !is_last || needs_room {
             self.settle()?;
             self.database = part.database;
         }
         if !is_last {
             return self.prepare(part).and_then(|()| self.build(part, false));
+        }
+        if needs_room && !self.make_way(part)? {
+            return Ok(());
         }
         let converted = self.carriers.form(self.target, part).and_then(|it| part.in_form(it));
         let part = converted.as_ref().unwrap_or(part);
@@ -245,23 +250,32 @@ impl<'t, 'a> Writer<'t, 'a> {
         }
     }
 
-    /// Chooses a temporary name, unless the key has expired or is to be left alone.
-    fn prepare(&mut self, Part { key, deadline_ms, .. }: &Part) -> Result {
-        if self.target.have_passed(self.database, [(&key[..], *deadline_ms)])? == [true] {
-            return Ok(());
-        }
+    /// Chooses a temporary name, if the key is to be written.
+    fn prepare(&mut self, part: &Part) -> Result {
         self.sweep()?;
+        if self.make_way(part)? {
+            self.temporary =
+                Some(Temporary { name: temporary_name(&part.key)?, deadline: MISSING });
+        }
+        Ok(())
+    }
+
+    /// Deletes the old version of a large key if there is no room for both. Returns false instead
+    /// if the key has expired or is to be left alone.
+    fn make_way(&mut self, Part { key, deadline_ms, .. }: &Part) -> Result<bool> {
+        if self.target.have_passed(self.database, [(&key[..], *deadline_ms)])? == [true] {
+            return Ok(false);
+        }
         let is_lock = self.replaces && self.is_lock(key)?;
         let mut call = |command| self.target.each(self.database, command, &[key.to_vec()]);
         if is_lock || !self.replaces && call("EXISTS")? == [Reply::Integer(1)] {
             self.kept.insert(self.database, key);
-            return Ok(());
+            return Ok(false);
         }
         if self.replaces && self.deletes_first {
             call("UNLINK")?;
         }
-        self.temporary = Some(Temporary { name: temporary_name(key)?, deadline: MISSING });
-        Ok(())
+        Ok(true)
     }
 
     /// RENAME has no KEEPLOCK. RESTORE checks that before it rejects this empty payload.

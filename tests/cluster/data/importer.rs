@@ -539,6 +539,26 @@ fn a_full_store_of_huge_elements_comes_back_and_status_knows_when_it_would_not()
     run(&small, &format!("restore {folder} -y --flush"), false, "no room to decode");
 }
 
+/// At first there is room for a second version of a key, but not also for decoding it.
+#[test]
+fn a_store_of_huge_elements_is_restored_over_itself() {
+    let _permit = permit::heavy();
+    let (folder, cluster) = (Scratch::folder("itself"), single("--memory-limit 256mb"));
+    let client = &mut cluster.client(0);
+    for added in [&[30, 30, 30, 30, 20, 20][..], &[10, 10]] {
+        for megabytes in added {
+            let (key, value) = (send(client, "DBSIZE"), "v".repeat(megabytes << 20));
+            assert_eq!(send(client, &format!("HSET {key} huge {value}")), "1");
+        }
+        run(&cluster, &format!("backup {folder}"), true, "Saved ");
+        assert_eq!(send(client, "HSET 0 newer 1"), "1");
+        let restored = format!("Restored {} keys", send(client, "DBSIZE"));
+        run(&cluster, &format!("restore {folder} -y"), true, &restored);
+        assert_eq!(send(client, "HLEN 0;HSTRLEN 0 huge"), format!("1;{}", 30 << 20));
+    }
+    assert!(peak_anonymous_memory(cluster.nodes[0].pid()) < 256 << 20);
+}
+
 #[test]
 fn a_part_in_a_transaction_has_only_the_budget_of_that() {
     let cluster = single("--memory-limit 128mb");
