@@ -5,6 +5,7 @@ use std::thread;
 
 use super::client_memory::number;
 use super::oversized::store;
+use super::room::full_cache;
 use super::slow_output::{connect, expect};
 use crate::client::{Client, Value, encode};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
@@ -14,6 +15,8 @@ use crate::wait::{self, LONG};
 
 on_both_layouts!(
     a_flood_through_all_nodes_is_only_slowed_down,
+    a_flood_does_not_empty_a_cache,
+    uploads_of_many_values_take_turns_in_a_tight_cache,
     writes_that_fit_only_alone_run_or_are_refused,
     a_write_is_refused_if_the_copy_of_its_argument_does_not_fit,
 );
@@ -50,6 +53,30 @@ fn a_flood_through_all_nodes_is_only_slowed_down(layout: Layout) {
         let replies = send_everywhere(&cluster, 10, &[encode(&[command, &[&value]].concat())]);
         assert!(!replies.iter().any(|it| matches!(it, Value::Error(_))), "{replies:?}");
     }
+    check_unharmed(&mut cluster);
+}
+
+fn a_flood_does_not_empty_a_cache(layout: Layout) {
+    let _permit = permit::whole_machine();
+    let (mut cluster, _) = full_cache(3, layout, "", 20_000);
+    let keys =
+        |cluster: &Cluster| cluster.client(0).call("DBSIZE").text().parse::<usize>().unwrap();
+    let (before, set) = (keys(&cluster), encode(&[b"SET", b"large", &vec![b'v'; 20 * MB]]));
+    assert_eq!(send_everywhere(&cluster, 8, &[set.clone(), set]), [(); 24].map(|()| Value::ok()));
+    assert!(keys(&cluster) > before / 4, "{} of {before}", keys(&cluster));
+    check_unharmed(&mut cluster);
+}
+
+fn mset(values: usize) -> Vec<u8> {
+    let (keys, value) = (Vec::from_iter((0..values).map(|it| it.to_string())), [b'v'; 64 << 10]);
+    let pairs = keys.iter().flat_map(|key| [key.as_bytes(), &value]);
+    encode(&Vec::from_iter([&b"MSET"[..]].into_iter().chain(pairs)))
+}
+
+fn uploads_of_many_values_take_turns_in_a_tight_cache(layout: Layout) {
+    let _permit = permit::whole_machine();
+    let (mut cluster, _) = full_cache(3, layout, "--maxmemory 180mb", 20_000);
+    assert_eq!(send_everywhere(&cluster, 3, &[mset(640)]), [(); 9].map(|()| Value::ok()));
     check_unharmed(&mut cluster);
 }
 

@@ -24,13 +24,19 @@ on_both_layouts!(
 on_one_layout!(
     a_low_maxmemory_costs_only_the_keys_that_must_go,
     the_room_of_a_dead_leader_goes_to_the_next_request,
+    an_upload_has_room_only_while_it_needs_it_and_makes_progress,
     a_small_request_passes_unfinished_uploads,
     a_slow_upload_outlasts_the_stalled_ones,
 );
 
 const MB: usize = 1 << 20;
 
-fn full_cache(nodes: u16, layout: Layout, options: &str, value_bytes: usize) -> (Cluster, usize) {
+pub(super) fn full_cache(
+    nodes: u16,
+    layout: Layout,
+    options: &str,
+    value_bytes: usize,
+) -> (Cluster, usize) {
     let options = format!("--memory-limit 256mb --maxmemory-policy allkeys-lrm {options}");
     let cluster = Cluster::start_many(nodes, layout, &options);
     cluster.iter().for_each(Node::wait_for_level);
@@ -242,12 +248,24 @@ fn the_room_of_a_dead_leader_goes_to_the_next_request(layout: Layout) {
         cluster[leader].kill();
     });
     client.wait_for("mem_reserved", "0");
+}
 
-    // Neither does a client keep room that it does not fill.
-    client.send(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$20000000\r\nv").unwrap();
-    let node = &cluster[cluster.others(&[leader])[0]];
-    wait::until_true("a reservation", LONG, || node.number::<usize>("mem_reserved") > 0);
-    node.wait_for("mem_reserved", "0");
+fn an_upload_has_room_only_while_it_needs_it_and_makes_progress(layout: Layout) {
+    let _permit = permit::heavy();
+    let request = encode(&[b"SET", b"k", &vec![b'v'; 28 * MB]]);
+    let (roomy, _) = full_cache(1, layout, "", 20_000);
+    let mut client = roomy.client(0);
+    client.send(&request[..27 * MB]).unwrap();
+    let received = || roomy[0].number::<usize>("mem_pool_clients");
+    wait::until_true("the upload", LONG, || received() >= 27 * MB);
+    assert_eq!(roomy.client(0).call("SET small value"), Value::ok());
+    assert_eq!(roomy[0].number::<usize>("mem_reserved"), 0);
+
+    let (tight, _) = full_cache(1, layout, "--maxmemory 180mb", 20_000);
+    let mut client = tight.client(0);
+    client.send(&request[..100]).unwrap();
+    wait::until_true("a reservation", LONG, || tight[0].number::<usize>("mem_reserved") > 0);
+    tight[0].wait_for("mem_reserved", "0");
 }
 
 fn a_small_request_passes_unfinished_uploads(layout: Layout) {

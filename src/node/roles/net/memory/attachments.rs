@@ -12,7 +12,7 @@ use crate::base::shared_bytes::STORED_IN_PLACE_LEN_MIN;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::heap::allocated;
 use crate::engine::command::demand::Demand;
-use crate::engine::command::{lookup, spec};
+use crate::engine::command::{CommandSpec, keys_of, lookup, spec};
 use crate::node::roles::net::client::Client;
 use crate::node::roles::net::client::partial_argument::{CRLF_BYTES, PartialArgument};
 use crate::node::roles::net::client::verdict::{Request, Verdict};
@@ -81,13 +81,21 @@ pub(crate) fn separate(client: &mut Client) {
 pub(crate) fn offer(client: &mut Client, argv: &[&[u8]], pass: &mut Pass) {
     let bytes = client.parse.long_bytes();
     let queued = client.session.transaction.as_ref().map_or(0, |it| it.commands.attached_bytes());
-    let copies = |id| Demand::of_command(spec(id), &argv[1..]).working_bytes() > bytes / 2;
+    let copies = |id| copied_bytes(spec(id), argv) > bytes / 2;
     // Shorter copies fit into the margin. A renamed command may be any.
     if queued + bytes >= PRE_REPLICATION_BYTES_MIN && lookup(argv[0]).is_none_or(copies) {
         client.parse.mark_long_copied();
     }
     let batch = client.session.transaction.as_mut().map_or(&mut pass.writes, |it| &mut it.commands);
     batch.offer(client.parse.long());
+}
+
+/// About how much of a command with attachments every node copies.
+fn copied_bytes(spec: &CommandSpec, argv: &[&[u8]]) -> usize {
+    match Demand::of_simple(spec, &argv[1..]) {
+        Some(_) => keys_of(spec, argv).into_iter().map(|at| argv[at].len()).sum(),
+        None => Demand::of_command(spec, &argv[1..]).working_bytes(),
+    }
 }
 
 /// Ends the [`offer`] after the command has been dispatched.

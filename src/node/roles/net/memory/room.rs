@@ -1,8 +1,10 @@
 //! Has a cache evict for large requests, through this role's
 //! [reservation](crate::engine::base::reservations).
 //!
-//! 1. While such a request arrives, the reservation covers its buffers. Reading pauses whenever
-//!    eviction falls behind.
+//! 1. Such a request arrives in the memory that a full cache leaves free. If that runs out, the
+//!    reservation *covers* its buffers, and reading pauses whenever eviction falls behind. Uploads
+//!    are covered one at a time, unless they are slow. Otherwise, each would take the room of the
+//!    others, and none would finish before the cache is empty.
 //! 2. Once it is complete, it waits for its turn, and for the room to run in.
 //! 3. The command that ends its turn goes just ahead of it into the same entry, so that no other
 //!    write can take the room.
@@ -18,16 +20,18 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use crate::base::limits::{BATCH_WRITTEN_BYTES_MAX, MEMORY_REPORT_MS};
 use crate::engine::base::error::CommandError;
+use crate::engine::base::pools::Pool;
 use crate::engine::base::reservations::{Holder, Readiness, Reservation};
 use crate::engine::command::demand::Demand;
 use crate::net::ring::Connection;
 use crate::node::memory::Bound;
-use crate::node::memory::rule::timers::{EVICTION_MS, STALL_MS};
+use crate::node::memory::rule::timers::{EVICTION_MS, SLOW_MS, STALL_MS};
 use crate::node::roles::net::client::verdict::{Request, Verdict};
 use crate::node::roles::net::client::waits::{Cause, Hold, Reason, Waits};
 use crate::node::roles::net::client::{Client, Clients, PROGRESS_BYTES, Progress};
 use crate::node::roles::net::env::Env;
 use crate::node::roles::net::pass::{Pass, proposals};
+use crate::node::shared::Shared;
 use crate::numbers::Millis;
 
 #[derive(Default)]
@@ -36,8 +40,10 @@ pub(crate) struct Room {
     uploads: HashMap<Connection, Upload>,
     turn: Option<Turn>,
     last_number: u64,
-    /// The part of the reservation that is for uploads other than the turn's.
+    /// What the covered uploads add to the reservation of the turn.
     upload_bytes: usize,
+    /// An upload that is not slow is covered.
+    is_covering: bool,
     /// The last proposal and its time, until nothing is wanted or reserved.
     proposed: Option<(Reservation, Millis)>,
     /// The request whose turn it is in the cluster.
@@ -50,6 +56,7 @@ pub(crate) struct Room {
 struct Upload {
     progress: Progress,
     waiting_since_ms: Option<Millis>,
+    is_covered: bool,
 }
 
 /// The complete request for which this role has asked.
@@ -80,13 +87,19 @@ impl Room {
         }
         let upload = self.uploads.entry(client.connection).or_default();
         let claimed = self.first.map_or(0, |(_, it)| it.growth + it.working) as usize;
-        if client.partial_argument.is_some() || is_free(next_bytes(client) + claimed, env) {
+        let left = if upload.is_covered { 0 } else { reservable_bytes(env) };
+        if client.partial_argument.is_some() || is_free(next_bytes(client) + claimed + left, env) {
             upload.waiting_since_ms = None;
             return Ok(());
         }
         let since_ms = *upload.waiting_since_ms.get_or_insert(env.now.monotonic_ms);
         let until_ms = self.busy_ms.clamp(since_ms, since_ms + EVICTION_MS) + STALL_MS;
-        if env.now.monotonic_ms < until_ms { Err(Cause::UploadRoom.into()) } else { Ok(()) }
+        let is_overdue = env.now.monotonic_ms >= until_ms;
+        if !upload.is_covered && (is_overdue || !self.is_covering) {
+            (upload.is_covered, self.is_covering) = (true, true);
+            return self.check_upload(client, env);
+        }
+        if is_overdue { Ok(()) } else { Err(Cause::UploadRoom.into()) }
     }
 
     /// Decides on a large command that is about to enter the pass.
@@ -215,19 +228,25 @@ impl Room {
     }
 
     fn measure_uploads(&mut self, clients: &Clients, env: &Env) {
-        let (mut held, mut next) = (0, 0);
+        let (mut held, mut next, now_ms) = (0, 0, env.now.monotonic_ms);
+        self.is_covering = false;
         self.uploads.retain(|&connection, upload| {
             let Some(client) = clients.get(connection) else { return false };
             let position = ((client.request_bytes() / PROGRESS_BYTES) as u64, 0);
             let is_kept = is_large(client, env)
-                && (upload.progress.stalled_ms(position, env.now.monotonic_ms) < STALL_MS
+                && (upload.progress.stalled_ms(position, now_ms) < STALL_MS
                     || matches!(client.hold(), Hold::Queued(_)));
-            if is_kept && self.turn.as_ref().is_none_or(|it| it.connection != connection) {
-                (held, next) = (held + client.request_capacity(), next.max(next_bytes(client)));
+            if is_kept && upload.is_covered {
+                self.is_covering |= client.transfer_ms(now_ms) < SLOW_MS;
+                held += client.request_capacity();
+                if self.turn.as_ref().is_none_or(|it| it.connection != connection) {
+                    next = next.max(next_bytes(client));
+                }
             }
             is_kept
         });
-        let bytes = if self.turn.is_some() { held } else { held + next };
+        // If the turn's request is not covered, only the other nodes need its part.
+        let bytes = (held + next).saturating_sub(self.turn.as_ref().map_or(0, |it| it.size.bytes));
         // Each change takes a log entry.
         let step = env.shared.apply.room.large_bytes().unwrap_or(1);
         self.upload_bytes = bytes.next_multiple_of(step).min(2 * env.cache_request_bytes());
@@ -307,6 +326,13 @@ fn is_large(client: &Client, env: &Env) -> bool {
 fn next_bytes(client: &Client) -> usize {
     let attached = client.session.transaction.as_ref().map_or(0, |it| it.commands.attached_bytes());
     client.missing_bytes() + client.input.len() + client.session.queued_bytes() - attached
+}
+
+/// The free memory that is left to the data and the reservations.
+fn reservable_bytes(env: &Env) -> usize {
+    let Shared { apply, ledger, .. } = &*env.shared;
+    let unused = apply.planned_bound.load(Relaxed).saturating_sub(apply.data_bytes.load(Relaxed));
+    unused + ledger.pools().size(Pool::Clients) as usize
 }
 
 fn is_free(bytes: usize, env: &Env) -> bool {
