@@ -167,6 +167,14 @@ impl Retry {
         free.saturating_sub(self.taken(keyspace))
     }
 
+    /// What it would have in a full cache without the reservations of later requests.
+    fn free_when_full(&self, keyspace: &Keyspace) -> usize {
+        let reserved = keyspace.reservations().bytes();
+        let full = keyspace.bound().unwrap_or(0).max(keyspace.memory());
+        let free = keyspace.pools().map_or(0, |it| free_bytes(keyspace, it, full));
+        free.saturating_sub(self.taken(keyspace) - reserved)
+    }
+
     /// The size to which the data must shrink to leave `wanted` bytes free, if it can.
     fn target(&self, keyspace: &Keyspace, evictable: usize, wanted: usize) -> Option<usize> {
         // Eviction does not help if something other than the data has taken a voter's memory.
@@ -192,7 +200,9 @@ impl Retry {
         let (least, wanted) = match (self.lack, last + last / 4) {
             (Lack::TooMuch, _) => return None,
             (Lack::Bytes(bytes), next) => (last + bytes, next.max(last + bytes)),
-            (Lack::Unknown, next) if free >= next => (last + 1, free),
+            (Lack::Unknown, next) if free >= next => {
+                (last + 1, free.max(self.free_when_full(keyspace)))
+            }
             (Lack::Unknown, next) => {
                 (next, (2 * last).min(request_bytes_max(keyspace, keyspace.memory())))
             }

@@ -104,6 +104,18 @@ fn a_full_cache_makes_room_for_a_quarter_of_its_size_in_the_same_way_on_all_node
 }
 
 #[test]
+fn the_reservations_of_later_requests_do_not_make_a_script_fail() {
+    let store = |len| format!("EVAL \"redis.call('SET', 'new', ARGV[1])\" 0 {}", "v".repeat(len));
+    for line in [store(2 * MB), store(5 * MB), script("redis.call('COPY', 'source', 'new')")] {
+        for reserved in [0, 6, 12, 18].map(|it| it * MB) {
+            let mut engine = full_cache();
+            setting(&mut engine, &format!("ROOM 1 {reserved} 0 0 0"));
+            assert_eq!(run(&mut engine, &line), "$-1\r\n", "{} bytes, {reserved}", line.len());
+        }
+    }
+}
+
+#[test]
 fn a_store_runs_a_write_again_with_its_free_memory() {
     let copy = script("return redis.call('COPY', 'source', 'new')");
     let pieces = "for i = 0, 159 do redis.call('SETRANGE', 'new', i * 1e5 + 99999, 'x') end";
