@@ -25,6 +25,7 @@ on_one_layout!(
     a_low_maxmemory_costs_only_the_keys_that_must_go,
     the_room_of_a_dead_leader_goes_to_the_next_request,
     an_upload_has_room_only_while_it_needs_it_and_makes_progress,
+    an_upload_passes_a_slow_one_that_has_room,
     a_small_request_passes_unfinished_uploads,
     a_slow_upload_outlasts_the_stalled_ones,
 );
@@ -266,6 +267,27 @@ fn an_upload_has_room_only_while_it_needs_it_and_makes_progress(layout: Layout) 
     client.send(&request[..100]).unwrap();
     wait::until_true("a reservation", LONG, || tight[0].number::<usize>("mem_reserved") > 0);
     tight[0].wait_for("mem_reserved", "0");
+}
+
+fn an_upload_passes_a_slow_one_that_has_room(layout: Layout) {
+    let _permit = permit::heavy();
+    let (cluster, _) = full_cache(1, layout, "--maxmemory 180mb", 20_000);
+    let request = encode(&[b"SET", b"k", &vec![b'v'; 28 * MB]]);
+    let ([mut slow, mut fast], mut pieces) =
+        ([0, 0].map(|it| cluster.client(it)), request.chunks(8000));
+    slow.send(pieces.next().unwrap()).unwrap();
+    wait::until_true("a reservation", LONG, || cluster[0].number::<usize>("mem_reserved") > 0);
+    thread::scope(|scope| {
+        let other = scope.spawn(|| fast.send(&request).and_then(|()| fast.receive()).unwrap());
+        while !other.is_finished() {
+            slow.send(pieces.next().expect("the other upload is still waiting")).unwrap();
+            wait::rest(Duration::from_millis(15));
+        }
+        assert_eq!(other.join().unwrap(), Value::ok());
+    });
+    pieces.for_each(|piece| slow.send(piece).unwrap());
+    assert_eq!(slow.receive().unwrap(), Value::ok());
+    check_peaks(&cluster);
 }
 
 fn a_small_request_passes_unfinished_uploads(layout: Layout) {
