@@ -110,7 +110,7 @@ pub(crate) enum Feature {
     Retries,
     /// Budgets charge a command for what it allocates or keeps, whatever the size of its keys.
     /// SUNION does not copy its largest set, and lists that first. A script's long arguments leave
-    /// it less memory.
+    /// it less memory. A huge part of a backup is refused before it is decoded.
     ExactCharges,
     /// RESTORE and slot migrations take compressed values in their stored form, and a table adopts
     /// their dictionaries.

@@ -236,7 +236,8 @@ pub(crate) enum Way {
     Merge,
 }
 
-/// Returns whether there is also room for a second copy of the largest key.
+/// Returns whether a large key must be deleted before its new version is written: there is no room
+/// for both, and the new one is known to fit.
 pub(crate) fn check(
     target: &mut Cluster<'_>,
     inventory: &Inventory,
@@ -252,7 +253,7 @@ pub(crate) fn check(
     ));
     let last = inventory.keys.keys().next_back();
     check_database(last.copied().unwrap_or(0), target.databases())?;
-    let mut has_spare_room = true;
+    let (mut has_spare_room, mut fits) = (true, true);
     for (shard, info) in target.infos()?.iter().enumerate() {
         let (label, slots) = (target.label(shard), &target.shards()[shard].1);
         if way != Way::Follow && info.get("import_state").is_some() {
@@ -265,7 +266,9 @@ pub(crate) fn check(
             let Parts { largest, excess, .. } = inventory.parts;
             let is_exact = used == staying && target.shards().len() == 1;
             let element = if is_exact { excess } else { largest };
-            if !ignores_size && !can_decode(element, added + pinned, info) {
+            fits &= can_decode(element, added + pinned, info)
+                && limit.check(&demand, inventory, false).is_ok();
+            if !ignores_size && !fits {
                 return Err(Error::Failed(format!(
                     "the data does not fit into memory: there is no room to decode a huge element \
                      ({} more); raise the memory limit, or try anyway with --ignore-size",
@@ -284,7 +287,7 @@ pub(crate) fn check(
     if way != Way::Follow && target.limits_ttls() {
         target.console.say("Warning: default-ttl and max-ttl also apply to the copied keys.");
     }
-    Ok(has_spare_room)
+    Ok(fits && !has_spare_room)
 }
 
 /// The memory limits of the shard that a [`Demand`] is made on.

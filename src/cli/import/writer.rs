@@ -53,6 +53,8 @@ pub(crate) struct Writer<'t, 'a> {
     replaces: bool,
     /// There may be no room for two versions of a large key, so the old one is deleted first.
     pub(crate) deletes_first: bool,
+    /// The key that was deleted for that, until it is written.
+    deleted: Option<Vec<u8>>,
     /// The database of `batch`, `in_flight` and `temporary`.
     database: u64,
     batch: Vec<Request>,
@@ -89,6 +91,7 @@ impl<'t, 'a> Writer<'t, 'a> {
             target,
             replaces: existing != Existing::Keep,
             deletes_first: false,
+            deleted: None,
             database: 0,
             batch: Vec::new(),
             batch_bytes: 0,
@@ -133,8 +136,11 @@ impl<'t, 'a> Writer<'t, 'a> {
             match outcome.and(discarded) {
                 Err(Error::Pending(_)) if attempts < ATTEMPTS => self.target.read_slots()?,
                 Err(Error::Pending(why) | Error::Failed(why)) => {
-                    let written = count(self.written, "key");
-                    return Err(Error::Failed(format!("stopped after writing {written}: {why}")));
+                    let mut done = format!("writing {}", count(self.written, "key"));
+                    if let Some(key) = &self.deleted {
+                        done += &format!(" and deleting the old version of {}", quote(key));
+                    }
+                    return Err(Error::Failed(format!("stopped after {done}: {why}")));
                 }
                 outcome => return outcome,
             }
@@ -219,6 +225,7 @@ impl<'t, 'a> Writer<'t, 'a> {
             }
             refusal.map_or(Ok(()), |why| self.wait_for_memory(batch[0].key(), &why, since))?;
         }
+        self.deleted = None;
         self.show_progress();
         Ok(())
     }
@@ -272,8 +279,8 @@ impl<'t, 'a> Writer<'t, 'a> {
             self.kept.insert(self.database, key);
             return Ok(false);
         }
-        if self.replaces && self.deletes_first {
-            call("UNLINK")?;
+        if self.replaces && self.deletes_first && call("UNLINK")? == [Reply::Integer(1)] {
+            self.deleted = Some(key.clone());
         }
         Ok(true)
     }
@@ -330,7 +337,7 @@ impl<'t, 'a> Writer<'t, 'a> {
             self.kept.insert(self.database, key);
             return self.discard();
         }
-        self.written += 1;
+        (self.written, self.deleted) = (self.written + 1, None);
         Ok(())
     }
 

@@ -85,14 +85,15 @@ fn restore(target: &mut Cluster<'_>, files: &[RdbFile], task: &RestoreTask) -> R
         return Err(Error::Failed(format!("nothing to restore: {why}")));
     }
     let way = if flushes { Way::Replace } else { Way::Merge };
-    let has_spare_room = preflight::check(target, &plan.inventory, way, task.ignores_size)
-        .map_err(|error| match error {
+    let deletes_first = preflight::check(target, &plan.inventory, way, task.ignores_size).map_err(
+        |error| match error {
             Error::Failed(why) if is_in_memory && task.until.is_some() => Error::Failed(format!(
                 "{why}. New writes can free the flushed data, so first save it with 'mayfly \
                  backup rescue --snapshot'"
             )),
             error => error,
-        })?;
+        },
+    )?;
     // The other databases were read only so that the size check counts them.
     keys.only_databases = task.undone.clone().filter(|_| flushes);
     let mut counts = key_counts(&target.infos()?);
@@ -117,7 +118,7 @@ fn restore(target: &mut Cluster<'_>, files: &[RdbFile], task: &RestoreTask) -> R
         existing = Existing::Replace;
     }
     let evicted = target.evicted_keys()?;
-    let (written, kept) = plan.run(target, &keys, existing, !has_spare_room)?;
+    let (written, kept) = plan.run(target, &keys, existing, deletes_first)?;
     let noun = if existing == Existing::Keep { "existing key" } else { "held lock" };
     if existing == Existing::Keep {
         kept::report(target, &keys, selection, &kept)?;

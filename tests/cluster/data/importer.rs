@@ -560,6 +560,20 @@ fn a_store_of_huge_elements_is_restored_over_itself() {
 }
 
 #[test]
+fn a_forced_restore_of_an_element_that_does_not_fit_costs_no_node_and_no_key() {
+    let _permit = permit::heavy();
+    let (folder, cluster) = (Scratch::folder("forced"), single("--memory-limit 256mb"));
+    let (client, value) = (&mut cluster.client(0), "v".repeat(30 << 20));
+    assert_eq!(send(client, &format!("HSET h huge {value}")), "1");
+    run(&cluster, &format!("backup {folder}"), true, "Saved ");
+    let mut fill = (0..).map(|key| client.call(&format!("SET {key} {}", &value[..60_000])));
+    assert!(fill.find(|it| *it != Value::ok()).unwrap().text().starts_with("OOM"));
+    run(&cluster, &format!("restore {folder} -y --ignore-size"), false, "writing 0 keys: the");
+    assert_eq!(send(client, "HSTRLEN h huge"), value.len().to_string());
+    assert!(peak_anonymous_memory(cluster.nodes[0].pid()) < 256 << 20);
+}
+
+#[test]
 fn a_part_in_a_transaction_has_only_the_budget_of_that() {
     let cluster = single("--memory-limit 128mb");
     let client = &mut cluster.client(0);

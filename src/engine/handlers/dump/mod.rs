@@ -116,13 +116,14 @@ impl Options {
 }
 
 fn restore(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    restore_within(context, arguments, Allowance::of(context.room().bytes()))
+    restore_within(context, arguments, Ok(Allowance::of(context.room().bytes())))
 }
 
+/// A lack of `allowance` matters only if the key is to be written.
 pub(super) fn restore_within(
     context: &mut Context<'_>,
     arguments: &[&[u8]],
-    allowance: Allowance,
+    allowance: Result<Allowance>,
 ) -> Result {
     let (key, payload) = (arguments[0], arguments[2]);
     let options = Options::parse(&arguments[3..], context.level)?;
@@ -136,7 +137,7 @@ pub(super) fn restore_within(
     let Ok(ttl_ms) = u64::try_from(integer(arguments[1])?) else {
         return Err(CommandError::text("ERR Invalid TTL value, must be >= 0"));
     };
-    let mut value = load(context, payload, allowance)?;
+    let mut value = load(context, payload, allowance?)?;
     check_field_deadlines(&value)?;
     context.mark_decoded(&mut value);
     context.request.work.add_result(value.view().element_count(), 0);

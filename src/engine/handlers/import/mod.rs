@@ -209,7 +209,7 @@ fn extend(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         return append_in_place(context, key, payload);
     }
     let mut part =
-        rdb::load_allowing(payload, context.room_for_part(payload)).map_err(refusal)?.into();
+        rdb::load_allowing(payload, context.room_for_part(payload)?).map_err(refusal)?.into();
     check_field_deadlines(&part)?;
     context.mark_decoded(&mut part);
     if let Value::Hash(hash) = &mut part {
@@ -246,7 +246,7 @@ fn send_part(context: &mut Context<'_>, key: &[u8], value: &Value) {
 fn append_in_place(context: &mut Context<'_>, key: &[u8], payload: &[u8]) -> Result {
     let (code, kind, elements) = rdb::open(payload).map_err(refusal)?;
     context.end_trial();
-    let input = &mut context.room_for_part(payload).for_collection().input(elements);
+    let input = &mut context.room_for_part(payload)?.for_collection().input(elements);
     let is_absolute = context.is_absolute(TimeForm::UnixMillis);
     let mark = |fields: Option<&mut Hash>| {
         fields.filter(|_| is_absolute).into_iter().for_each(Hash::mark_all_absolute);
@@ -307,7 +307,7 @@ fn continue_value(
     };
     // After an error, the items so far remain.
     context.end_trial();
-    let mut input = context.room_for_part(part.piece).input(part.piece);
+    let mut input = context.room_for_part(part.piece)?.input(part.piece);
     context.keyspace.will_patch(None);
     let may_compress = context.keyspace.compresses_values() && context.keyspace.has_stored_forms();
     let value = context.keyspace.get_mut(database, key).ok_or(CommandError::NoSuchKey)?;

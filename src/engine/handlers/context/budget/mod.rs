@@ -392,19 +392,27 @@ impl Context<'_> {
 
     /// The memory for decoding a part of a backup. Outside a transaction, this exceeds the headroom
     /// of a nearly full store, which must take back all that it has held.
-    pub(in crate::engine) fn room_for_part(&self, payload: &[u8]) -> Allowance {
+    pub(in crate::engine) fn room_for_part(
+        &self,
+        payload: &[u8],
+    ) -> Result<Allowance, CommandError> {
         let (Room(room, hook, _), len) = (self.room(), payload.len());
-        let is_alone = self.entry.checkpoints.budget().is_none();
-        let Some(pools) = self.keyspace.pools().filter(|_| is_alone) else {
-            return Allowance::of(room);
-        };
-        let mut allowance = Allowance { room, floor: pools.part_floor(), verbatim: 0 };
+        let mut allowance = Allowance::of(room);
+        let Some(pools) = self.keyspace.pools() else { return Ok(allowance) };
         let fits = self.keyspace.memory() + 2 * len <= pools.decode_below() as usize;
-        if len >= OVERSIZED_BYTES / 2 && fits {
-            hook(len);
-            allowance.verbatim = len;
+        // The decoder would copy a huge element before it checks the size.
+        let is_checked = self.level.has(Feature::ExactCharges) && !self.request.is_imported;
+        if is_checked && !fits && len > pools.part_floor() {
+            return Err(CommandError::OverBudget);
         }
-        allowance
+        if self.entry.checkpoints.budget().is_none() {
+            allowance.floor = pools.part_floor();
+            if len >= OVERSIZED_BYTES / 2 && fits {
+                hook(len);
+                allowance.verbatim = len;
+            }
+        }
+        Ok(allowance)
     }
 
     /// The size of a reply that any node can build, for a command that hands over data only once.
