@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::base::attachment::ATTACHED_LEN_MIN;
+use crate::base::shared_bytes::STORED_IN_PLACE_LEN_MIN;
 use crate::engine::base::slot::Layout;
 use crate::engine::command::batch::{Arguments, Batch, Command};
 use crate::engine::command::spec;
@@ -162,7 +162,7 @@ impl Envelope {
             let mut slots = Vec::new();
             let mut add = |slot: Option<u16>, arguments: &[&[u8]]| {
                 let part = parts.entry(slot).or_default();
-                if arguments.iter().any(|it| it.len() >= ATTACHED_LEN_MIN) {
+                if arguments.iter().any(|it| it.len() >= STORED_IN_PLACE_LEN_MIN) {
                     part.offer(commands.attached().to_vec());
                 }
                 part.push(command.id, command.database, arguments);

@@ -87,6 +87,8 @@ impl Room {
         }
         let upload = self.uploads.entry(client.connection).or_default();
         let claimed = self.first.map_or(0, |(_, it)| it.growth + it.working) as usize;
+        // A forwarded request arrives twice, and its two uploads must not wait for each other.
+        upload.is_covered |= client.is_plain() || client.remote.is_some();
         let left = if upload.is_covered { 0 } else { reservable_bytes(env) };
         if client.partial_argument.is_some() || is_free(next_bytes(client) + claimed + left, env) {
             upload.waiting_since_ms = None;

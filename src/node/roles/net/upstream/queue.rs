@@ -8,8 +8,8 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use crate::base::attachment::ATTACHED_LEN_MIN;
 use crate::base::resp::Header;
+use crate::base::shared_bytes::STORED_IN_PLACE_LEN_MIN;
 use crate::base::shared_bytes::SharedBytes;
 use crate::net::ring::{Connection, Ring};
 
@@ -130,7 +130,7 @@ impl Encoded {
         self.add_length(b'*', argv.len());
         for argument in argv {
             self.add_length(b'$', argument.len());
-            if argument.len() >= ATTACHED_LEN_MIN {
+            if argument.len() >= STORED_IN_PLACE_LEN_MIN {
                 self.add_large(argument);
             } else {
                 self.bytes.extend_from_slice(argument);
