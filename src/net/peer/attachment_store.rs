@@ -231,9 +231,9 @@ impl AttachmentStore {
                 self.newest.push_back(id);
             }
         }
-        let former = self.known.len();
+        let before = self.known.len();
         self.known.retain(|_, it| it.buffer.strong_count() > 0);
-        self.known.len() < former
+        self.known.len() < before
     }
 
     pub(super) fn report_unfilled(&mut self) {

@@ -58,7 +58,7 @@ pub(super) struct HandedOut {
     is_refused: bool,
 }
 
-/// How far an attachment has come on its way to a peer.
+/// The state of an attachment's transfer to a peer.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Queued,
