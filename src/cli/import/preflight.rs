@@ -88,6 +88,13 @@ struct Demand {
     saved: u64,
 }
 
+impl Demand {
+    /// The memory that the new keys will take.
+    fn added_bytes(&self, is_compressed: bool) -> u64 {
+        self.added - if is_compressed { self.saved } else { 0 }
+    }
+}
+
 impl Inventory {
     /// Records the size of a key, and of the one that it overwrites.
     pub(crate) fn add(&mut self, database: u64, key: &[u8], bytes: u64, replaced: u64) {
@@ -261,19 +268,16 @@ pub(crate) fn check(
         }
         for demand in inventory.demands(info, slots, way) {
             let limit = Limit { shard: info, label: &label, way };
-            let added = limit.check(&demand, inventory, ignores_size)?;
+            let added = demand.added_bytes(limit.compresses(&demand));
             let Demand { used, staying, pinned, bound, .. } = demand;
             let Parts { largest, excess, .. } = inventory.parts;
             let is_exact = used == staying && target.shards().len() == 1;
             let element = if is_exact { excess } else { largest };
-            fits &= can_decode(element, added + pinned, info)
-                && limit.check(&demand, inventory, false).is_ok();
-            if !ignores_size && !fits {
-                return Err(Error::Failed(format!(
-                    "the data does not fit into memory: there is no room to decode a huge element \
-                     ({} more); raise the memory limit, or try anyway with --ignore-size",
-                    HumanBytes(element)
-                )));
+            let verdict =
+                limit.check(&demand, inventory).and(check_element(element, added + pinned, info));
+            fits &= verdict.is_ok();
+            if !ignores_size {
+                verdict?;
             }
             if added + staying > bound {
                 let problem = limit.describe(&demand, inventory, bound);
@@ -281,7 +285,7 @@ pub(crate) fn check(
                 target.console.say(format!("Warning: {problem}. {effect}."));
             }
             let with_copy = used.max(added + staying) + inventory.largest_key;
-            has_spare_room &= with_copy <= bound && can_decode(largest, with_copy, info);
+            has_spare_room &= with_copy <= bound && check_element(largest, with_copy, info).is_ok();
         }
     }
     if way != Way::Follow && target.limits_ttls() {
@@ -302,17 +306,15 @@ impl Limit<'_> {
         demand.saved > 0 && self.shard.number("compression_enabled") == Some(1)
     }
 
-    /// Returns the memory that the new keys will take.
-    fn check(&self, demand: &Demand, inventory: &Inventory, ignores_size: bool) -> Result<u64> {
+    fn check(&self, demand: &Demand, inventory: &Inventory) -> Result {
         let room = match (self.way, demand.database, self.shard.number("mem_planned_bound")) {
             (Way::Follow, ..) => limits(self.shard).0,
             // A cache that has shrunk for slow clients or a join will grow back.
             (_, None, Some(planned)) => planned.clamp(demand.bound, limits(self.shard).0),
             _ => demand.bound,
         };
-        let added = |is_compressed| demand.added - if is_compressed { demand.saved } else { 0 };
         let fits = |is_compressed| {
-            let needed = added(is_compressed) + demand.pinned;
+            let needed = demand.added_bytes(is_compressed) + demand.pinned;
             // A full cluster is slightly over its limit, and so is its backup.
             let tolerance = match inventory.is_estimate {
                 true => needed / 5,
@@ -321,12 +323,12 @@ impl Limit<'_> {
             };
             needed - tolerance <= room
         };
-        if ignores_size || fits(self.compresses(demand)) {
-            return Ok(added(self.compresses(demand)));
+        if fits(self.compresses(demand)) {
+            return Ok(());
         }
         let compress = match demand.saved > 0 && fits(true) {
             true => {
-                let bytes = HumanBytes(added(true));
+                let bytes = HumanBytes(demand.added_bytes(true));
                 format!("turn on compress-values (the new keys then take about {bytes}), ")
             }
             false => String::new(),
@@ -362,9 +364,16 @@ impl Limit<'_> {
 }
 
 /// A node holds an element twice while it decodes it.
-fn can_decode(bytes: u64, data_bytes: u64, shard: &Info) -> bool {
+fn check_element(bytes: u64, data_bytes: u64, shard: &Info) -> Result {
     let ceiling = shard.number("mem_ceiling").filter(|it| *it > 0 && bytes > 0);
-    ceiling.is_none_or(|it| data_bytes + bytes <= Pools::of(it).decode_below())
+    if ceiling.is_none_or(|it| data_bytes + bytes <= Pools::of(it).decode_below()) {
+        return Ok(());
+    }
+    Err(Error::Failed(format!(
+        "the data does not fit into memory: there is no room to decode a huge element ({} more); \
+         raise the memory limit, or try anyway with --ignore-size",
+        HumanBytes(bytes)
+    )))
 }
 
 /// The data that a shard's memory can hold, and the data above which it evicts or refuses writes.
