@@ -42,8 +42,8 @@ pub(crate) struct Room {
     last_number: u64,
     /// What the covered uploads add to the reservation of the turn.
     upload_bytes: usize,
-    /// An upload that is not slow is covered.
-    is_covering: bool,
+    /// For each [`lane`]: an upload that is not slow is covered.
+    is_covering: [bool; 2],
     /// The last proposal and its time, until nothing is wanted or reserved.
     proposed: Option<(Reservation, Millis)>,
     /// The request whose turn it is in the cluster.
@@ -87,8 +87,6 @@ impl Room {
         }
         let upload = self.uploads.entry(client.connection).or_default();
         let claimed = self.first.map_or(0, |(_, it)| it.growth + it.working) as usize;
-        // A forwarded request arrives twice, and its two uploads must not wait for each other.
-        upload.is_covered |= client.is_plain() || client.remote.is_some();
         let left = if upload.is_covered { 0 } else { reservable_bytes(env) };
         if client.partial_argument.is_some() || is_free(next_bytes(client) + claimed + left, env) {
             upload.waiting_since_ms = None;
@@ -97,8 +95,9 @@ impl Room {
         let since_ms = *upload.waiting_since_ms.get_or_insert(env.now.monotonic_ms);
         let until_ms = self.busy_ms.clamp(since_ms, since_ms + EVICTION_MS) + STALL_MS;
         let is_overdue = env.now.monotonic_ms >= until_ms;
-        if !upload.is_covered && (is_overdue || !self.is_covering) {
-            (upload.is_covered, self.is_covering) = (true, true);
+        let is_covering = &mut self.is_covering[lane(client)];
+        if !upload.is_covered && (is_overdue || !*is_covering) {
+            (upload.is_covered, *is_covering) = (true, true);
             return self.check_upload(client, env);
         }
         if is_overdue { Ok(()) } else { Err(Cause::UploadRoom.into()) }
@@ -230,27 +229,32 @@ impl Room {
     }
 
     fn measure_uploads(&mut self, clients: &Clients, env: &Env) {
-        let (mut held, mut next, now_ms) = (0, 0, env.now.monotonic_ms);
-        self.is_covering = false;
+        let (mut held, mut next, now_ms) = (0, [0; 2], env.now.monotonic_ms);
+        let large = env.shared.apply.room.large_bytes();
+        self.is_covering = [false; 2];
         self.uploads.retain(|&connection, upload| {
             let Some(client) = clients.get(connection) else { return false };
             let position = ((client.request_bytes() / PROGRESS_BYTES) as u64, 0);
-            let is_kept = is_large(client, env)
+            // A forwarded request keeps its buffers until it is answered.
+            let forwarded = client.plain.as_ref().map_or(0, |it| it.counted_bytes);
+            let is_kept = (is_large(client, env) || large.is_some_and(|it| forwarded >= it))
                 && (upload.progress.stalled_ms(position, now_ms) < STALL_MS
                     || matches!(client.hold(), Hold::Queued(_)));
             if is_kept && upload.is_covered {
-                self.is_covering |= client.transfer_ms(now_ms) < SLOW_MS;
-                held += client.request_capacity();
+                let lane = lane(client);
+                self.is_covering[lane] |= client.transfer_ms(now_ms) < SLOW_MS;
+                held += client.request_capacity() + forwarded;
                 if self.turn.as_ref().is_none_or(|it| it.connection != connection) {
-                    next = next.max(next_bytes(client));
+                    next[lane] = next_bytes(client).max(next[lane]);
                 }
             }
             is_kept
         });
         // If the turn's request is not covered, only the other nodes need its part.
-        let bytes = (held + next).saturating_sub(self.turn.as_ref().map_or(0, |it| it.size.bytes));
+        let of_turn = self.turn.as_ref().map_or(0, |it| it.size.bytes);
+        let bytes = (held + next[0] + next[1]).saturating_sub(of_turn);
         // Each change takes a log entry.
-        let step = env.shared.apply.room.large_bytes().unwrap_or(1);
+        let step = large.unwrap_or(1);
         self.upload_bytes = bytes.next_multiple_of(step).min(2 * env.cache_request_bytes());
     }
 
@@ -322,6 +326,11 @@ fn is_large(client: &Client, env: &Env) -> bool {
         let cache_bytes = env.shared.apply.planned_bound.load(Relaxed);
         bytes >= large && bytes <= env.request_bytes_max().min(cache_bytes)
     })
+}
+
+/// Remote sessions take turns among themselves, since plain clients may be waiting for them.
+fn lane(client: &Client) -> usize {
+    usize::from(client.remote.is_some())
 }
 
 /// What the client may allocate next: its argument, and a copy of a buffer that has to grow.
