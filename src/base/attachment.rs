@@ -60,6 +60,11 @@ impl Attachment {
     pub fn bytes(&self) -> SharedBytes {
         SharedBytes::part(&self.buffer, 0..self.buffer.len())
     }
+
+    /// Whether `argument` refers to this very buffer.
+    pub(crate) fn is(&self, argument: &[u8]) -> bool {
+        std::ptr::eq(self.buffer.as_slice(), argument)
+    }
 }
 
 impl PartialEq for Attachment {

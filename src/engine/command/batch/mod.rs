@@ -293,11 +293,8 @@ impl Batch {
         let shortest = offered.iter().map(|it| it.buffer.len()).min();
         for arg in args {
             let candidates = if Some(arg.len()) < shortest { &[] } else { &offered[..] };
-            let is_it = |it: &&Attachment| {
-                (it.buffer.as_ptr(), it.buffer.len()) == (arg.as_ptr(), arg.len())
-            };
             let mut len = u32::try_from(arg.len()).expect("invariant: the parser bounds lengths");
-            if let Some(attachment) = candidates.iter().find(is_it) {
+            if let Some(attachment) = candidates.iter().find(|it| it.is(arg)) {
                 len |= ATTACHED;
                 self.blob.extend_from_slice(&attachment.id.0.to_le_bytes());
                 self.attach(std::slice::from_ref(attachment));

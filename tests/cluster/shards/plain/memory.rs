@@ -193,6 +193,50 @@ fn a_large_request_for_a_full_shard_is_answered() {
     check_peaks(&shards);
 }
 
+/// Fills two shards, and has six clients of each node send an MSET of this many values to them.
+fn flood(options: &str, megabytes: usize, (values, len): (usize, usize)) -> Vec<Value> {
+    let mut shards = start(2, 1, &format!("--memory-limit 256mb --layout split {options}"));
+    fill(&shards, 2 * megabytes * MB / 20_000, 20_000);
+    let value = vec![b'v'; len];
+    let requests = ["{a}", "{b}"].map(|tag| {
+        let keys = Vec::from_iter((0..values).map(|key| format!("{tag}{key}")));
+        let pairs = keys.iter().flat_map(|key| [key.as_bytes(), &value]);
+        encode(&Vec::from_iter([&b"MSET"[..]].into_iter().chain(pairs)))
+    });
+    let replies = thread::scope(|scope| {
+        let threads = Vec::from_iter((0..12).map(|at| {
+            let (mut client, request) = (client(&shards, at / 6), &requests[at % 2]);
+            scope.spawn(move || client.send(request).and_then(|()| client.receive()).unwrap())
+        }));
+        threads.into_iter().map(|it| it.join().unwrap()).collect()
+    });
+    shards.shards.iter_mut().for_each(|shard| shard.check_alive());
+    check_peaks(&shards);
+    replies
+}
+
+#[test]
+fn full_caches_take_a_flood_of_forwarded_uploads() {
+    let _permit = permit::whole_machine();
+    for shape in [(300, 64 << 10), (2500, 8000)] {
+        let replies = flood("--maxmemory-policy allkeys-lru", 125, shape);
+        assert_eq!(replies, [(); 12].map(|()| Value::ok()), "{shape:?}");
+    }
+}
+
+#[test]
+fn stores_run_or_refuse_a_flood_of_forwarded_uploads() {
+    let _permit = permit::whole_machine();
+    for shape in [(300, 64 << 10), (3200, 8000)] {
+        for reply in flood("", 100, shape) {
+            assert!(
+                reply == Value::ok() || reply.text().starts_with("OOM"),
+                "{shape:?}: {reply:?}"
+            );
+        }
+    }
+}
+
 #[test]
 fn a_read_whose_session_is_always_disconnected_soon_fails() {
     let plain = "--plain-clients yes --spread-databases 0";

@@ -325,7 +325,7 @@ impl Forwarding {
         &mut self,
         ring: &mut Ring,
         client: &mut Client,
-        Request { id, spec, argv, .. }: Request<'_>,
+        Request { id, spec, argv, bytes }: Request<'_>,
         plan: Plan,
         ticket: Ticket,
         env: &Env,
@@ -342,6 +342,9 @@ impl Forwarding {
             {
                 return Err(cross_slot(topology.layout));
             }
+        }
+        if bytes > BATCH_BYTES_MAX {
+            queue.encoded.reserve(argv.iter().map(|it| it.len()));
         }
         if client.parse.has_long() {
             queue.encoded.offered.extend(client.parse.long().iter().map(|it| it.bytes()));

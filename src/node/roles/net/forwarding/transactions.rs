@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::base::shared_bytes::STORED_IN_PLACE_LEN_MIN;
+use crate::base::limits::BATCH_BYTES_MAX;
 use crate::engine::base::slot::Layout;
 use crate::engine::command::batch::{Arguments, Batch, Command};
 use crate::engine::command::spec;
@@ -102,12 +102,21 @@ impl Forwarding {
             && plain.reads.logs_next(|| expected_bytes)
             && commands.attached().is_empty()
             && commands.commands().all(|it| is_light(it.id));
+        let route = match route {
+            Route::NoKeys if kind != Kind::Watched => match home::slot_of_all(commands, layout) {
+                Some(slot) => Route::Slot(slot),
+                None => return false,
+            },
+            route => route,
+        };
+        if commands.bytes() > BATCH_BYTES_MAX {
+            let lens = |it: Command<'_>| {
+                with_argv(&it, |argv| Vec::from_iter(argv.iter().map(|it| it.len())))
+            };
+            plain.queue.encoded.reserve(commands.commands().flat_map(lens));
+        }
         let mut has_steps = false;
         match route {
-            Route::NoKeys if kind != Kind::Watched => {
-                let Some(slot) = home::slot_of_all(commands, layout) else { return false };
-                envelope.push(Target::Slot(slot), commands, &mut plain.queue);
-            }
             Route::Slot(slot) if kind != Kind::Watched || plain.is_watching(slot, topology) => {
                 envelope.push(Target::Slot(slot), commands, &mut plain.queue);
             }
@@ -157,14 +166,13 @@ impl Envelope {
     /// succeeded. Returns whether there are any.
     fn push_split(self, commands: &Batch, layout: Layout, queue: &mut Queue) -> bool {
         let mut parts: BTreeMap<Option<u16>, Batch> = BTreeMap::new();
-        let mut sources = Vec::new();
+        let (mut sources, mut attached) = (Vec::new(), commands.attached().iter().peekable());
         for command in commands.commands() {
-            let mut slots = Vec::new();
+            let own = command.arguments.iter().filter_map(|arg| attached.next_if(|it| it.is(arg)));
+            let (own, mut slots) = (Vec::from_iter(own.cloned()), Vec::new());
             let mut add = |slot: Option<u16>, arguments: &[&[u8]]| {
                 let part = parts.entry(slot).or_default();
-                if arguments.iter().any(|it| it.len() >= STORED_IN_PLACE_LEN_MIN) {
-                    part.offer(commands.attached().to_vec());
-                }
+                part.offer(own.clone());
                 part.push(command.id, command.database, arguments);
                 part.offer(Vec::new());
                 slots.push(slot);

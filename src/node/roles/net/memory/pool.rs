@@ -328,6 +328,7 @@ impl ClientMemory<'_> {
         let request_max = usage.ceiling().saturating_sub(others).max(usual_max);
         let (mut holders, mut draining) = (Vec::new(), pass.in_flight_bytes());
         let (mut forwarded, mut slow) = (0, 0);
+        let allocates = asking.as_ref().is_some_and(|it| it.bytes > 0);
         let asking = asking.map(|it| (&mut *it.client, it.bytes));
         for (client, added) in clients.iter_mut().map(|it| (it, 0)).chain(asking) {
             let (connection, size) = (client.connection, client.size(ring) + added);
@@ -361,10 +362,12 @@ impl ClientMemory<'_> {
             slow += if conduct >= Conduct::Slow && bytes > FREE_BYTES { bytes } else { 0 };
             let transfer_ms = client.transfer_ms(env.now.monotonic_ms);
             let has_popped = client.has_unread_pops(ring);
+            // Forwarded requests outlast their client by a pass, which is too long for the asker.
+            let plain = client.plain.as_ref().filter(|_| allocates);
             holders.push(Holder {
                 connection,
                 size,
-                bytes,
+                bytes: bytes.saturating_sub(plain.map_or(0, |it| it.queue.encoded.used_bytes())),
                 conduct,
                 is_active,
                 transfer_ms,

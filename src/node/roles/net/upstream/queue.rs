@@ -8,10 +8,11 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use crate::base::limits::BATCH_BYTES_MAX;
 use crate::base::resp::Header;
-use crate::base::shared_bytes::STORED_IN_PLACE_LEN_MIN;
-use crate::base::shared_bytes::SharedBytes;
+use crate::base::shared_bytes::{STORED_IN_PLACE_LEN_MIN, SharedBytes};
 use crate::net::ring::{Connection, Ring};
+use crate::shard::SLOT_COUNT;
 
 use super::reader::split_header;
 use super::topology::{ShardId, Topology};
@@ -105,6 +106,7 @@ pub(crate) struct Encoded {
     pub(crate) bytes: Vec<u8>,
     /// Each is missing from `bytes` at this offset.
     shared: Vec<(usize, SharedBytes)>,
+    shared_bytes: usize,
     /// The buffers of the large arguments that are about to be added.
     pub(crate) offered: Vec<SharedBytes>,
     /// The number of commands that belong to no request yet.
@@ -124,6 +126,26 @@ impl Kind {
 }
 
 impl Encoded {
+    /// Makes room for a large request with arguments of these lengths, even if it is split. Growing
+    /// step by step would take up to three times its size.
+    #[cold]
+    pub(crate) fn reserve(&mut self, lens: impl Iterator<Item = usize>) {
+        const ARGUMENT_BYTES: usize = 16;
+        const PART_BYTES: usize = 64;
+        let (mut bytes, mut count) = (0, 0);
+        for len in lens {
+            bytes += ARGUMENT_BYTES + if len < STORED_IN_PLACE_LEN_MIN { len } else { 0 };
+            count += 1;
+        }
+        self.bytes.reserve(bytes + PART_BYTES * usize::from(SLOT_COUNT).min(count + 1));
+    }
+
+    /// Its memory, including the copies in its channels.
+    #[inline]
+    pub(crate) fn used_bytes(&self) -> usize {
+        2 * self.bytes.len() + self.shared_bytes
+    }
+
     #[inline]
     pub(crate) fn add(&mut self, argv: &[&[u8]]) {
         self.commands += 1;
@@ -159,6 +181,7 @@ impl Encoded {
         // A command for all shards repeats its arguments.
         let last = || self.shared.last().map(|(_, it)| it).filter(|it| it[..] == *argument);
         let found = found.or_else(|| last().cloned());
+        self.shared_bytes += argument.len();
         self.shared.push((self.bytes.len(), found.unwrap_or_else(|| argument.to_vec().into())));
     }
 
@@ -196,7 +219,10 @@ impl Encoded {
             ring.send_shared(to, shared.clone());
             start = *at;
         }
-        ring.send_copy(to, &self.bytes[start..end]);
+        match self.bytes.len() > BATCH_BYTES_MAX {
+            true => ring.send_compact(to, &self.bytes[start..end]),
+            false => ring.send_copy(to, &self.bytes[start..end]),
+        }
     }
 }
 
@@ -282,8 +308,7 @@ impl Queue {
     /// The memory that its entries take, including the copies in their channels.
     #[inline]
     pub(crate) fn used_bytes(&self) -> usize {
-        let shared: usize = self.encoded.shared.iter().map(|(_, bytes)| bytes.len()).sum();
-        2 * self.encoded.bytes.len() + shared + self.reply_bytes()
+        self.encoded.used_bytes() + self.reply_bytes()
     }
 
     #[inline]
@@ -468,6 +493,7 @@ impl Queue {
     pub(crate) fn reset(&mut self) {
         self.encoded.bytes.clear();
         self.encoded.shared.clear();
+        self.encoded.shared_bytes = 0;
         (self.start, self.retained_bytes, self.is_stalled) = (0, 0, false);
         self.holds_messages = false;
         if self.spare_bytes() > KEPT_BYTES_MAX {
