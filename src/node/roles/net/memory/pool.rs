@@ -362,16 +362,17 @@ impl ClientMemory<'_> {
             slow += if conduct >= Conduct::Slow && bytes > FREE_BYTES { bytes } else { 0 };
             let transfer_ms = client.transfer_ms(env.now.monotonic_ms);
             let has_popped = client.has_unread_pops(ring);
-            // Forwarded requests outlast their client by a pass, which is too long for the asker.
-            let plain = client.plain.as_ref().filter(|_| allocates);
+            let sent = client.plain.as_ref().map_or(0, |it| it.queue.encoded.used_bytes());
             holders.push(Holder {
                 connection,
                 size,
-                bytes: bytes.saturating_sub(plain.map_or(0, |it| it.queue.encoded.used_bytes())),
+                // Forwarded requests outlast their client by a pass, too long for the asker.
+                bytes: bytes.saturating_sub(if allocates { sent } else { 0 }),
                 conduct,
                 is_active,
                 transfer_ms,
                 has_popped,
+                awaits_shard: conduct == Conduct::Fast && sent > bytes / 2,
             });
         }
         let popped = |least: Conduct, size: fn(&Ring, Connection) -> usize| {
@@ -487,6 +488,8 @@ struct Holder {
     transfer_ms: Millis,
     /// Its output may hold the only copy of some data.
     has_popped: bool,
+    /// Most of its memory is forwarded requests.
+    awaits_shard: bool,
 }
 
 impl Holder {
@@ -497,9 +500,11 @@ impl Holder {
     }
 
     /// Those that have held the most for longest go first. A transfer that has only just begun may
-    /// well end by itself.
+    /// well end by itself. So may a forwarded request, whereas one that is still arriving can be
+    /// refused without disconnecting its client.
     fn burden(&self) -> u64 {
-        self.bytes as u64 * self.transfer_ms.clamp(SURVEY_MS, SLOW_MS)
+        let bytes = if self.awaits_shard { self.bytes / 8 } else { self.bytes };
+        bytes as u64 * self.transfer_ms.clamp(SURVEY_MS, SLOW_MS)
     }
 }
 
