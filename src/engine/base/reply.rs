@@ -51,6 +51,8 @@ pub struct Reply {
     lent: Vec<Lent>,
     lent_bytes: usize,
     bound: ReplyBound,
+    /// With [`ReplyBound::Bytes`], it is called before the buffer takes that many more bytes.
+    pub(in crate::engine) before_growth: fn(usize),
     /// Up to this length, `bound` need not be checked. Zero only with [`ReplyBound::Discard`].
     limit: usize,
     has_overflowed: bool,
@@ -84,6 +86,7 @@ impl Default for Reply {
             lent: Vec::new(),
             lent_bytes: 0,
             bound: ReplyBound::None,
+            before_growth: |_| {},
             limit: usize::MAX,
             has_overflowed: false,
             is_exhausted: false,
@@ -249,8 +252,10 @@ impl Reply {
         let limit = needed + REPLY_UNCHECKED_BYTES;
         let limit = match self.bound {
             ReplyBound::Bytes(max) if needed < max => {
-                let limit = limit.min(max);
-                self.buffer.reserve_exact(self.growth(needed, max));
+                let (limit, growth) = (limit.min(max), self.growth(needed, max));
+                // A buffer that grows is copied.
+                (self.before_growth)(limit - if growth > 0 { 0 } else { self.buffer.len() });
+                self.buffer.reserve_exact(growth);
                 Some(limit)
             }
             ReplyBound::FreeMemory(can_allocate) if !self.is_exhausted => {

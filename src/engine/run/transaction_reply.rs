@@ -52,6 +52,7 @@ impl Context<'_> {
         }
         let (mut own, room) = (Reply::new(protocol), self.result_room());
         own.set_bound(ReplyBound::Bytes(room));
+        own.before_growth = self.local.memory.hooks.before_allocation;
         self.entry.incident = None;
         std::mem::swap(self.reply, &mut own);
         self.run_queued(command);

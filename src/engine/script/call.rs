@@ -19,7 +19,7 @@ use crate::engine::command::{
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::Incident;
 use crate::engine::handlers::context::budget::account::Account;
-use crate::engine::handlers::context::budget::{request_share, takes_job};
+use crate::engine::handlers::context::budget::{HOOKED_BYTES_MIN, request_share, takes_job};
 use crate::engine::handlers::context::database_limit;
 use crate::engine::handlers::context::rollback::Failure;
 use crate::engine::handlers::context::time::write_time;
@@ -116,6 +116,7 @@ impl<'a, 'b> Caller<'a, 'b> {
         }
         context.entry.incident = None;
         let (mut reply, mut share_bytes) = (Reply::reusing(buffers.reply), usize::MAX);
+        reply.before_growth = context.local.memory.hooks.before_allocation;
         if !context.request.is_imported {
             share_bytes = request_share(context.keyspace);
             reply.set_bound(ReplyBound::Bytes(share_bytes.min(SCRIPT_MEMORY_MAX)));
@@ -463,6 +464,10 @@ impl<'a, 'b> Caller<'a, 'b> {
         }
         if self.checks_growth | self.slot_rule.is_some() {
             self.check_restrictions((id, resolved), &args[1..])?;
+        }
+        // No command announces the copies of its arguments.
+        if bytes >= HOOKED_BYTES_MIN && resolved.is_write() {
+            self.context.make_room(bytes, 0);
         }
         Ok((id, resolved))
     }

@@ -577,9 +577,8 @@ fn run(
         let buffers = caller.end(true);
         context.reply.truncate(start);
         let account = retry.next_account(context, limits.memory);
-        if let Some(account) = account {
+        if account.is_some() {
             runtime.clear();
-            context.make_room(account.bytes, 0);
         }
         caller = caller_of(context, job, (flags, is_ro), (buffers, 0));
         match account.and_then(|it| run_again(&mut caller, job, (limits, seed), it)) {

@@ -55,7 +55,7 @@ pub(crate) struct Room(usize, AllocationHook, Level);
 pub(crate) type AllocationHook = fn(usize);
 
 /// Smaller allocations are not worth a call of a hook.
-pub(super) const HOOKED_BYTES_MIN: usize = 512 << 10;
+pub(in crate::engine) const HOOKED_BYTES_MIN: usize = 512 << 10;
 
 /// How many times the size of its arguments a command may allocate without checking its room.
 pub(super) const ARGUMENT_COPIES: usize = 3;

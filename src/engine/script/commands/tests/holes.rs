@@ -4,8 +4,9 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use super::cleanup::{eval, eval_within, report};
 use crate::engine::Engine;
+use crate::engine::base::reply::Protocol::Resp2;
 use crate::engine::handlers::context::node_memory::MemoryHooks;
-use crate::engine::testing::{check, engine, exec};
+use crate::engine::testing::{check, engine, exec, run_words};
 
 /// What a 128 MiB node has free without data, and a little for the arena's bitmaps.
 const FREE_BYTES: usize = 84 << 20;
@@ -103,6 +104,30 @@ fn the_holes_of_a_cleanup_may_take_the_free_memory() {
     engine.runtime.limits.memory = 4 << 20;
     let script = format!("{} return redis.call('DEL', 'k')", holes(54_000));
     assert_eq!(eval_within(&mut engine, FREE_BYTES, &script), ":1\r\n");
+}
+
+/// Lua, a command's arguments and its reply each take their memory just after asking for it.
+#[test]
+fn a_script_that_runs_again_asks_for_one_allocation_at_a_time() {
+    static SUM: AtomicUsize = AtomicUsize::new(0);
+    static MAX: AtomicUsize = AtomicUsize::new(0);
+    let mut engine = node();
+    check(&mut engine, "SETRANGE other 39999999 x", ":40000000\r\n");
+    let before_allocation = |bytes| {
+        // The allocations of a fresh state itself do not count.
+        let megabytes = if bytes < 2_000_000 { 0 } else { bytes / 1_000_000 };
+        SUM.fetch_add(megabytes, Relaxed);
+        MAX.fetch_max(megabytes, Relaxed);
+    };
+    engine.set_memory_hooks(MemoryHooks { before_allocation, ..MemoryHooks::default() });
+    let mut announced = |script: &str, argument: &[u8]| {
+        let reply = run_words(&mut engine, Resp2, &[b"EVAL", script.as_bytes(), b"0", argument]);
+        assert_eq!(String::from_utf8_lossy(&reply), "$-1\r\n", "{script}");
+        (SUM.swap(0, Relaxed), MAX.swap(0, Relaxed))
+    };
+    let value = vec![b'v'; 6_000_000];
+    assert_eq!(announced("redis.call('RPUSH', 'k', ARGV[1])", &value), (18, 6));
+    assert_eq!(announced("redis.call('LINDEX', 'k', 0)", b""), (16, 10));
 }
 
 /// To make room, a node drops its snapshot and disconnects slow clients.
