@@ -68,6 +68,7 @@ pub(crate) use self::state_machine::Outcome;
 pub use self::state_machine::StateMachine;
 use self::state_machine::Stopwatch;
 use self::usage::UsageSender;
+use crate::base::limits::PRE_REPLICATION_BYTES_MIN;
 use crate::config::SnapshotInterval;
 use crate::engine::SharedReplies;
 use crate::engine::base::pools::Pool;
@@ -504,13 +505,10 @@ impl ApplyRole {
             // The first entry replaces the keyspace.
             background.interrupt(&mut machine.engine.keyspace);
         }
-        if !machine.engine.keyspace.reservations().is_empty() {
-            reclaim::before_reserved(&mut machine.engine.keyspace, &entry.body);
-        }
         if let EntryBody::Batch { payload, .. } = &entry.body {
             self.compression.note_logged(payload.weight());
-            if !payload.attached().is_empty() {
-                reclaim::before_attached(&mut machine.engine.keyspace, payload.attached());
+            if payload.weight() >= PRE_REPLICATION_BYTES_MIN {
+                reclaim::before_large(&mut machine.engine.keyspace, payload);
             }
         }
         let observed = &shared.observed;

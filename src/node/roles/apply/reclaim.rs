@@ -15,17 +15,16 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::defragmenter::run_slice;
-use crate::base::attachment::Attachment;
-use crate::base::limits::BATCH_BYTES_MAX;
 use crate::engine::Engine;
-use crate::engine::base::reservations::Readiness;
+use crate::engine::command::batch::ArchivedBatch;
+use crate::engine::command::demand::Demand;
 use crate::engine::handlers::context::node_memory::MemoryHooks;
 use crate::engine::keyspace::{DefragCursor, Keyspace};
 use crate::node::memory::rule::timers::{CHECK_MS, RELEASE_MS, STALL_MS};
 use crate::node::memory::{Bound, TRANSIENT_POOLS, gauge};
 use crate::node::shared::status::long_script::{Overseer, with_overseer};
 use crate::numbers::Millis;
-use crate::raft::types::EntryBody;
+use crate::raft::types::Payload;
 use crate::sys::allocator::SparsePages;
 
 pub(super) const HOOKS: MemoryHooks = MemoryHooks {
@@ -48,34 +47,20 @@ struct Reclaimer {
 
 thread_local!(static RECLAIMER: RefCell<Reclaimer> = RefCell::default());
 
-/// Precedes each entry with attachments. No command announces the copies of its arguments.
+/// Precedes each large entry. No command announces the copies of its arguments, and the keys that
+/// were evicted for it must really be free by now.
 #[cold]
-pub(super) fn before_attached(keyspace: &mut Keyspace, attached: &[Attachment]) {
-    let bytes = attached.iter().filter(|it| it.id.is_copied()).map(|it| it.buffer.len()).sum();
-    if bytes > 0 {
-        if should_reclaim(keyspace, bytes) {
-            reclaim_unused(keyspace, bytes);
-        }
-        // Its attachments were admitted up to this bound, so clients need not give way below it.
-        if with_overseer(|core| core.shared.ledger.make_room(bytes, Bound::Limit)) == Some(false) {
-            before_allocation(bytes);
-        }
+pub(super) fn before_large(keyspace: &mut Keyspace, payload: &Payload) {
+    let commands = ArchivedBatch::commands_with(payload.as_slice(), payload.attached());
+    let demand = Demand::of_transaction(commands);
+    let kept = payload.attached().iter().filter(|it| !it.id.is_copied()).map(|it| it.buffer.len());
+    let bytes = Demand { in_place: demand.growth.min(kept.sum()), ..demand }.working_bytes();
+    if should_reclaim(keyspace, bytes) {
+        reclaim_unused(keyspace, bytes);
     }
-}
-
-/// Precedes each entry while there are reservations. If it may be the request whose turn it is,
-/// the memory of the keys that were evicted for it must really be free by now.
-#[cold]
-pub(super) fn before_reserved(keyspace: &mut Keyspace, body: &EntryBody) {
-    if let EntryBody::Batch { origin, stream, payload, .. } = body
-        && let Some((holder, next)) = keyspace.reservations().first()
-        && (holder.member, holder.stream) == (origin.0, u64::from(*stream))
-        && (payload.as_slice().len() > BATCH_BYTES_MAX || !payload.attached().is_empty())
-        && keyspace.readiness() != Readiness::Short
-    {
-        with_overseer(|core| {
-            RECLAIMER.with_borrow_mut(|it| it.check(core, keyspace, next.working, true))
-        });
+    // It was admitted up to this bound, so clients need not give way below it.
+    if with_overseer(|core| core.shared.ledger.make_room(bytes, Bound::Limit)) == Some(false) {
+        before_allocation(bytes);
     }
 }
 
@@ -83,7 +68,7 @@ fn on_growth(keyspace: &mut Keyspace, added_bytes: usize) {
     with_overseer(|core| {
         // The next command may add as much again.
         let expected = (added_bytes as u64).min(core.shared.ledger.pools().margin());
-        RECLAIMER.with_borrow_mut(|it| it.check(core, keyspace, expected, false));
+        RECLAIMER.with_borrow_mut(|it| it.check(core, keyspace, expected));
     });
 }
 
@@ -153,20 +138,14 @@ impl Reclaimer {
         unused - self.stuck_bytes
     }
 
-    /// Clients give way only to an allocation that `is_certain`.
-    fn check(
-        &mut self,
-        core: &mut Overseer,
-        keyspace: &mut Keyspace,
-        bytes: u64,
-        is_certain: bool,
-    ) {
+    /// The next `bytes` are only a guess, so clients do not give way to them.
+    fn check(&mut self, core: &mut Overseer, keyspace: &mut Keyspace, bytes: u64) {
         let pools = core.shared.ledger.pools();
         core.shared.ledger.make_room(bytes as usize, Bound::Process(pools.shed_above()));
         let in_use = gauge::measure();
         // This starts early, because a cache stops taking writes once its memory is exhausted.
-        let [threshold, for_pools] = [bytes, if is_certain { bytes } else { 0 }]
-            .map(|it| pools.shed_above().saturating_sub(it.max(pools.step())));
+        let [threshold, for_pools] =
+            [bytes, 0].map(|it| pools.shed_above().saturating_sub(it.max(pools.step())));
         if in_use <= threshold {
             self.retry_above = 0;
         } else if in_use > self.retry_above {
