@@ -76,6 +76,12 @@ const MARKS_READ: u32 = (u32::MAX << 24) & !(MARK_CAPITALS | MARK_CHAINED);
 /// Set in an argument's length if the argument is an attachment.
 const ATTACHED: u32 = 1 << 31;
 
+/// A command with this many arguments reserves its room up front.
+const RESERVED_ARGUMENTS_MIN: usize = 64;
+
+/// The words of a command other than the lengths of its arguments.
+const FIXED_WORDS_MAX: usize = 5;
+
 const ID_BYTES: usize = size_of::<AttachmentId>();
 
 /// Size of an archive excluding the contents of its vectors: their headers, plus padding.
@@ -275,6 +281,9 @@ impl Batch {
         if !self.offered.is_empty() {
             return self.push_attached(marks, command, database, arguments);
         }
+        if arguments.len() >= RESERVED_ARGUMENTS_MIN {
+            self.reserve(arguments);
+        }
         let head = u32::from(command.0) | u32::from(database) << 16 | marks;
         self.shape.extend_from_slice(&[head.into(), count.into()]);
         for argument in arguments {
@@ -282,6 +291,13 @@ impl Batch {
             self.shape.push(len.into());
             self.blob.extend_from_slice(argument);
         }
+    }
+
+    /// Growing step by step would take up to three times the size of the arguments.
+    #[cold]
+    fn reserve(&mut self, arguments: &[&[u8]]) {
+        self.shape.reserve(arguments.len() + FIXED_WORDS_MAX);
+        self.blob.reserve(arguments.iter().map(|it| it.len()).sum());
     }
 
     #[cold]

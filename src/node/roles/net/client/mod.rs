@@ -79,6 +79,8 @@ pub(crate) struct Client {
     pub(crate) parse: ParseState,
     /// Received bytes that are not parsed yet.
     pub(crate) input: Vec<u8>,
+    /// The capacity of that buffer while the parser has it.
+    pub(crate) parsed_capacity: usize,
     /// The large argument that is being received, which continues `input`.
     pub(crate) partial_argument: Option<PartialArgument>,
     /// What has arrived after those. Invariant: it is empty if the client [`Self::may_parse`].
@@ -240,6 +242,7 @@ impl Client {
             is_own_thread: false,
             parse: ParseState::default(),
             input: Vec::new(),
+            parsed_capacity: 0,
             partial_argument: None,
             backlog: Backlog::default(),
             reading: Reading::ToWindow,
@@ -277,6 +280,7 @@ impl Client {
         let bytes = CONNECTION_BYTES
             + self.session.held_bytes()
             + self.input.capacity()
+            + self.parsed_capacity
             + self.partial_argument.as_ref().map_or(0, PartialArgument::capacity)
             + self.parse.long_bytes()
             + self.backlog.capacity()

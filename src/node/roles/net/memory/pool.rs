@@ -220,8 +220,12 @@ impl ClientMemory<'_> {
     ) -> Result<(), CommandError> {
         client.recount();
         let fits = self.apply_remedies(ring, Some(Asker { client, bytes, is_refusable: true }));
-        let is_admitted = fits && ring.is_live(client.connection);
-        is_admitted.then_some(()).ok_or(CommandError::RequestTooLarge)
+        if !fits || !ring.is_live(client.connection) {
+            return Err(CommandError::RequestTooLarge);
+        }
+        // Until the next update. Memory without an owner would count as data, and fill a store.
+        self.pool.charge.set(self.pool.charge.bytes() + bytes);
+        Ok(())
     }
 
     /// Returns false if the asker's request must be refused.

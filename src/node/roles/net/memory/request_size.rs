@@ -15,7 +15,7 @@ pub(crate) fn reference_bytes(input: &[u8]) -> usize {
 }
 
 /// The memory for running a parsed request of this size. Its batch and that batch's archive each
-/// have a copy, except of the attachments.
+/// have a copy, except of the attachments. The batch is gone by the time that the request runs.
 #[cold]
 pub(crate) fn copy_bytes(client: &Client, argv: &[&[u8]], bytes: usize) -> usize {
     // Each argument may become a subscription or a tracked prefix.
@@ -24,5 +24,6 @@ pub(crate) fn copy_bytes(client: &Client, argv: &[&[u8]], bytes: usize) -> usize
         _ => false,
     });
     let indexed = argv.iter().filter(|_| is_indexed).map(|name| Subscriptions::bytes_of(name));
-    2 * (bytes - client.parse.long_bytes()) + REFERENCE_BYTES * argv.len() + indexed.sum::<usize>()
+    let copy = bytes - client.parse.long_bytes();
+    copy + copy.max(REFERENCE_BYTES * argv.len()) + indexed.sum::<usize>()
 }

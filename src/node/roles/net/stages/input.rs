@@ -183,7 +183,9 @@ impl NetRole {
             return;
         }
         let mut input = std::mem::take(&mut client.input);
+        client.parsed_capacity = input.capacity();
         let consumed = self.parse(ring, client, &input);
+        client.parsed_capacity = 0;
         input.drain(..consumed);
         if !input.is_empty() {
             if consumed > CLIENT_INPUT_KEPT_BYTES {
