@@ -306,19 +306,6 @@ impl Forwarding {
         Ok(())
     }
 
-    /// The size of the attachments that a remote session on this node receives again.
-    #[cold]
-    pub(crate) fn loopback_bytes(
-        &self,
-        client: &Client,
-        request: Request<'_>,
-        plan: Plan,
-    ) -> usize {
-        let is_own = !matches!(plan, Plan::Queue)
-            && plan.shards(request, &client.session, &self.topology).may_contain(self.topology.own);
-        if is_own { client.parse.long_bytes() } else { 0 }
-    }
-
     /// Sends a request. The error is the reply to a WATCH that spans slots.
     #[inline]
     pub(crate) fn start(

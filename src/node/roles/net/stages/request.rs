@@ -310,10 +310,7 @@ impl NetRole {
         let Self { gate, pass, forwarding, waits, users, pool, drain, env, .. } = self;
         let context = gate::Context { ring, pass, forwarding, waits, users, pool, drain, env };
         let verdict = gate.decide_large(client, request, context).and_then(|action| {
-            let mut copies = request_size::copy_bytes(client, request.argv, request.bytes);
-            if let (Action::Forward { plan, .. }, Some(forwarding)) = (action, &self.forwarding) {
-                copies += forwarding.loopback_bytes(client, request, plan);
-            }
+            let copies = request_size::copy_bytes(client, request.argv, request.bytes);
             self.admit_request(ring, client, copies)?;
             Ok(action)
         });

@@ -13,10 +13,6 @@ pub(crate) struct ShardSet(u64);
 impl ShardSet {
     pub(crate) const EMPTY: Self = Self(0);
     pub(crate) const ALL: Self = Self(u64::MAX);
-
-    pub(crate) fn may_contain(self, shard: ShardId) -> bool {
-        self.0 & Self::from_iter([Some(shard)]).0 != 0
-    }
 }
 
 /// `None` stands for the slots without an owner.
