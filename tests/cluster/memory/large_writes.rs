@@ -17,6 +17,8 @@ on_both_layouts!(
     a_flood_through_all_nodes_is_only_slowed_down,
     a_flood_does_not_empty_a_cache,
     uploads_of_many_values_take_turns_in_a_tight_cache,
+    scripts_that_run_again_leave_other_uploads_their_memory,
+    uploads_of_many_values_take_turns_in_a_store,
     writes_that_fit_only_alone_run_or_are_refused,
     a_write_is_refused_if_the_copy_of_its_argument_does_not_fit,
 );
@@ -67,8 +69,8 @@ fn a_flood_does_not_empty_a_cache(layout: Layout) {
     check_unharmed(&mut cluster);
 }
 
-fn mset(values: usize) -> Vec<u8> {
-    let (keys, value) = (Vec::from_iter((0..values).map(|it| it.to_string())), [b'v'; 64 << 10]);
+fn mset(values: usize, len: usize) -> Vec<u8> {
+    let (keys, value) = (Vec::from_iter((0..values).map(|it| it.to_string())), vec![b'v'; len]);
     let pairs = keys.iter().flat_map(|key| [key.as_bytes(), &value]);
     encode(&Vec::from_iter([&b"MSET"[..]].into_iter().chain(pairs)))
 }
@@ -76,7 +78,40 @@ fn mset(values: usize) -> Vec<u8> {
 fn uploads_of_many_values_take_turns_in_a_tight_cache(layout: Layout) {
     let _permit = permit::whole_machine();
     let (mut cluster, _) = full_cache(3, layout, "--maxmemory 180mb", 20_000);
-    assert_eq!(send_everywhere(&cluster, 3, &[mset(640)]), [(); 9].map(|()| Value::ok()));
+    assert_eq!(send_everywhere(&cluster, 3, &[mset(640, 64 << 10)]), [(); 9].map(|()| Value::ok()));
+    check_unharmed(&mut cluster);
+}
+
+fn uploads_of_many_values_take_turns_in_a_store(layout: Layout) {
+    let _permit = permit::whole_machine();
+    let (mut cluster, request) = (store(layout, 125), [mset(240, 64 << 10)]);
+    assert_eq!(send_everywhere(&cluster, 6, &request), [(); 18].map(|()| Value::ok()));
+    check_unharmed(&mut cluster);
+}
+
+/// Each exceeds its first budget, and then gets all the memory that the data leaves free.
+fn scripts_that_run_again_leave_other_uploads_their_memory(layout: Layout) {
+    let _permit = permit::whole_machine();
+    let (mut cluster, script) = (store(layout, 115), b"return redis.call('SET', 'k', ARGV[1])");
+    let eval = [encode(&[b"EVAL", script, b"0", &vec![b'v'; 10 * MB]])];
+    for _ in 0..5 {
+        assert_eq!(send_everywhere(&cluster, 2, &eval), [(); 6].map(|()| Value::ok()));
+    }
+    check_unharmed(&mut cluster);
+}
+
+/// A node that is short of memory has all nodes refuse the writes of other clients.
+#[test]
+fn the_copies_of_a_large_write_do_not_fill_a_store() {
+    let _permit = permit::whole_machine();
+    let (mut cluster, request) = (store(Layout::Split, 162), mset(80_000, 100));
+    let shortages = |it: &Cluster| it[1].log().matches("close to the memory limit").count();
+    let (mut client, before) = (cluster.client(1), shortages(&cluster));
+    for _ in 0..5 {
+        client.send(&request).unwrap();
+        assert_eq!(client.receive().unwrap(), Value::ok());
+    }
+    assert_eq!(shortages(&cluster), before, "{}", cluster[1].log());
     check_unharmed(&mut cluster);
 }
 

@@ -18,7 +18,7 @@ use crate::node::shared::status::long_script::{self, Stall};
 use crate::node::shared::status::state::NodeState;
 
 use super::client::plain::Numbering;
-use super::client::waits::Hold;
+use super::client::waits::{Cause, Hold};
 use super::client::write_replies::Expected;
 use super::upstream::protocol::Mode;
 
@@ -199,6 +199,38 @@ fn more_clients_are_disconnected_within_a_turn_only_if_the_process_keeps_growing
         role.memory().check(ring);
         assert_eq!(role.env.shared.clients.counters.evicted.load(Relaxed), evicted, "{in_use_mb}");
     }
+}
+
+/// Arguments that arrive in parts get buffers of their own, so they never fill the input buffer.
+#[test]
+fn spare_capacity_does_not_exempt_an_upload_from_waiting() {
+    static IN_USE_MB: AtomicU64 = AtomicU64::new(0);
+    let argument = [&b"$3000000\r\n"[..], &vec![b'v'; 3_000_000], b"\r\n"].concat();
+    let (start, rest) = argument.split_at(100);
+    for (in_use_mb, hold) in [(100, Hold::None), (241, Hold::Queued(Cause::Credit))] {
+        IN_USE_MB.store(100, Relaxed);
+        let ledger = Ledger::with_gauge(256 << 20, || IN_USE_MB.load(Relaxed) << 20);
+        let mut fixture = Fixture::with_ledger(Settings::default(), ledger);
+        fixture.receive(&[b"*9\r\n$4\r\nMSET\r\n", start].concat());
+        fixture.client().input.reserve(4 << 20);
+        IN_USE_MB.store(in_use_mb, Relaxed);
+        fixture.receive(&[rest, start].concat());
+        assert_eq!(*fixture.client().hold(), hold);
+    }
+}
+
+#[test]
+fn a_large_request_and_its_copies_count_as_client_memory_while_it_is_submitted() {
+    let mut fixture = Fixture::new();
+    let request = [&b"*100002\r\n$5\r\nRPUSH\r\n"[..], &b"$4\r\nitem\r\n".repeat(100_001)].concat();
+    let ledger = Arc::clone(&fixture.role.env.shared.ledger);
+    let mut client = fixture.role.clients.take(fixture.connection).unwrap();
+    client.input.clone_from(&request);
+    fixture.role.continue_input(&mut fixture.ring, &mut client);
+    assert!(ledger.used(Pool::Clients) >= 3 * request.len(), "{ledger}");
+    fixture.role.clients.put_back(client);
+    fixture.role.memory().update_charge(&fixture.ring);
+    assert!(ledger.used(Pool::Clients) < request.len(), "{ledger}");
 }
 
 #[test]

@@ -218,7 +218,7 @@ fn flood(options: &str, megabytes: usize, (values, len): (usize, usize)) -> Vec<
 #[test]
 fn full_caches_take_a_flood_of_forwarded_uploads() {
     let _permit = permit::whole_machine();
-    for shape in [(300, 64 << 10), (2500, 8000)] {
+    for shape in [(400, 64 << 10), (2500, 8000)] {
         let replies = flood("--maxmemory-policy allkeys-lru", 125, shape);
         assert_eq!(replies, [(); 12].map(|()| Value::ok()), "{shape:?}");
     }

@@ -108,8 +108,6 @@ pub(crate) enum Cause {
     Subscribers,
     /// The next command may give blocked clients large elements, and unread ones fill the memory.
     Workers,
-    /// The cache is evicting for the rest of its request.
-    UploadRoom,
     /// The cache is evicting so that its complete request can run.
     Room,
     /// It needs [`Self::Room`], which this role asks for one request at a time.
@@ -186,7 +184,6 @@ impl Cause {
         Self::Subscribers,
         Self::Workers,
         Self::LargeReply,
-        Self::UploadRoom,
         Self::Room,
         Self::RoomTurn,
         Self::Credit,
@@ -211,7 +208,6 @@ impl Cause {
             Self::UnknownReply | Self::LargeReply | Self::Subscribers | Self::Workers => {
                 (AfterMessages, Pace::EveryTick, Timeout::None)
             }
-            Self::UploadRoom => (AfterMessages, Pace::EveryTick, Timeout::Fixed(TICK_MS)),
             Self::Room | Self::RoomTurn => (AfterMessages, Pace::EveryTick, Timeout::None),
             Self::Credit => (AfterMessages, Pace::EveryTick, Timeout::None),
             Self::Forwarding => (BeforeFlush, Pace::EveryTick, Timeout::None),

@@ -25,9 +25,7 @@ impl Wake<'_> {
         let engine = &env.shared.jobs.long_script;
         match cause {
             Cause::Yield => true,
-            Cause::Overrun | Cause::SlotMoving | Cause::Redirect | Cause::UploadRoom => {
-                first.deadline.has_passed(env)
-            }
+            Cause::Overrun | Cause::SlotMoving | Cause::Redirect => first.deadline.has_passed(env),
             Cause::Pause => gate.pause.has_ended(env),
             Cause::SlowBatch => !engine.is_slow(),
             Cause::Eviction => {

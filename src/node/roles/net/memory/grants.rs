@@ -3,7 +3,7 @@
 //!
 //! Those that must wait share one queue. The first claims the memory that becomes free, and is
 //! offered the turn. A grant from the share or by the turn is a *loan*, which ends with its
-//! transfer.
+//! transfer. In a cache, a large upload also needs [room](super::room).
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::Ordering::Relaxed;
@@ -14,7 +14,7 @@ use crate::node::memory::rule::timers::{RELEASE_MS, SLOW_MS, STALL_MS};
 use crate::node::memory::rule::{Ask, Decision, Demand, FREE_BYTES, Pace, Source, Turn, decide};
 use crate::node::memory::unchecked_reply_bytes;
 use crate::node::roles::net::client::pace::Transfer;
-use crate::node::roles::net::client::pipeline::Room;
+use crate::node::roles::net::client::pipeline;
 use crate::node::roles::net::client::waits::{Cause, Hold};
 use crate::node::roles::net::client::{Client, Clients};
 use crate::node::roles::net::env::Env;
@@ -23,6 +23,7 @@ use crate::node::shared::mail::Queued;
 use crate::numbers::Millis;
 
 use super::pool::SMALL_CLIENT_BYTES;
+use super::room::{Room, lane};
 
 /// The rate at which the clients after the first are reconsidered.
 const SCANNED_PER_MS: usize = 256;
@@ -48,7 +49,7 @@ pub(crate) struct Grants {
     awaited_until_ms: Millis,
     /// Each has the size that it takes of the share.
     loans: HashMap<Key, Queued<Loan>>,
-    /// Remote sessions have a turn of their own, since plain clients may be waiting for them.
+    /// One for each [`lane`].
     turns: [Option<Key>; 2],
 }
 
@@ -67,12 +68,18 @@ impl Grants {
 
     /// Returns whether the client may receive more of its request. If not, it is now queued.
     #[inline(never)]
-    pub(crate) fn ask_for_input(&mut self, ring: &Ring, client: &Client, env: &Env) -> bool {
+    pub(crate) fn ask_for_input(
+        &mut self,
+        ring: &Ring,
+        client: &Client,
+        room: &mut Room,
+        env: &Env,
+    ) -> bool {
         let key = (client.connection, Need::Input);
         if self.loans.get(&key).is_some_and(|it| !it.content.transfer.is_unfinished(ring, client)) {
             self.end_loan(key);
         }
-        let is_granted = self.ask(ring, client, (Need::Input, 0), None, env).is_some();
+        let is_granted = self.ask(ring, client, (Need::Input, 0), None, room, env).is_some();
         if !is_granted {
             self.enqueue(key, 0, env);
         }
@@ -83,12 +90,12 @@ impl Grants {
     /// Precondition: it has read its output, so that it will not sit on the grant.
     pub(crate) fn enqueue_reads(&mut self, client: &mut Client, env: &Env) -> bool {
         let key = (client.connection, Need::Reply);
-        if let Some(&Room::Needed(bytes)) = client.window.room() {
-            client.window.set_room(Room::Awaited);
+        if let Some(&pipeline::Room::Needed(bytes)) = client.window.room() {
+            client.window.set_room(pipeline::Room::Awaited);
             self.end_loan(key);
             self.enqueue(key, bytes, env);
         }
-        matches!(client.window.room(), Some(Room::Awaited))
+        matches!(client.window.room(), Some(pipeline::Room::Awaited))
     }
 
     fn enqueue(&mut self, key: Key, bytes: usize, env: &Env) {
@@ -124,6 +131,7 @@ impl Grants {
         &mut self,
         ring: &Ring,
         clients: &mut Clients,
+        room: &mut Room,
         env: &Env,
     ) -> Option<Key> {
         let pressure = &env.shared.net.pressure;
@@ -136,11 +144,7 @@ impl Grants {
                 self.remove(at);
                 continue;
             };
-            let Some(source) = self.ask(ring, client, (need, bytes), Some(at), env) else {
-                if at == 0 {
-                    let claimed = bytes.max(client.request_bytes() + client.missing_bytes());
-                    self.claim = Some(Queued::new((), claimed, &pressure.claimed_bytes));
-                }
+            let Some(source) = self.ask(ring, client, (need, bytes), Some(at), room, env) else {
                 self.scan.0 += 1;
                 continue;
             };
@@ -157,7 +161,7 @@ impl Grants {
                     _ => (Grant::Reserved(bytes), bytes),
                 };
                 let grant = Queued::new((connection, grant), bytes, &pressure.granted_bytes);
-                client.window.set_room(Room::Granted(grant));
+                client.window.set_room(pipeline::Room::Granted(grant));
             }
             return Some((connection, need));
         }
@@ -174,13 +178,14 @@ impl Grants {
         self.turns = self.turns.map(|turn| turn.filter(|it| *it != key));
     }
 
-    /// Asks the rule, and records a loan. `at` is the client's position in the queue.
+    /// Asks the rule, and records a loan or a claim. `at` is the client's position in the queue.
     fn ask(
         &mut self,
         ring: &Ring,
         client: &Client,
         (need, reply_bytes): (Need, usize),
         at: Option<usize>,
+        room: &mut Room,
         env: &Env,
     ) -> Option<Source> {
         let (key, mut usage) = ((client.connection, need), env.shared.memory_usage(0));
@@ -200,16 +205,34 @@ impl Grants {
             usage.claimed += (1 + env.shared.clients.other_members.get().len()) * (held + bytes);
             usage.used += pressure.copy_bytes.load(Relaxed);
         }
+        let since_ms = at.map_or(env.now.monotonic_ms, |at| self.queue[at].content.1);
+        // Time in which the cache has evicted was not spent in vain.
+        let since_ms = if need == Need::Input { room.evicted_until_ms(since_ms) } else { since_ms };
         let turn = match earlier.map(|it| it.content.source) {
             Some(Source::LastResort) => Turn::Overdue,
-            _ => self.turn_for(client, at, usage.backlog_min(), env),
+            _ => self.turn_for(client, (at, since_ms), usage.backlog_min(), room, env),
         };
         let pace = match held + bytes {
             ..=FREE_BYTES if need == Need::Reply => Pace::Fast,
             total => client.pace_for(ring, total),
         };
         let ask = Ask { bytes, held, working, pace, turn };
-        let Decision::Grant(source) = decide(&usage, Demand::Client(ask)) else { return None };
+        let decision = match need {
+            Need::Input if client.is_own_thread => Decision::Grant(Source::FreeMemory),
+            _ => decide(&usage, Demand::Client(ask)),
+        };
+        let source = match (decision, need == Need::Reply || room.admits(client, since_ms, env)) {
+            (Decision::Grant(source), true) => source,
+            (_, false) if turn == Turn::Overdue => Source::LastResort,
+            _ if at != Some(0) => return None,
+            _ => {
+                // No client is disconnected for one that waits only for eviction.
+                let wanted = reply_bytes.max(client.request_bytes() + client.missing_bytes());
+                let claimed = if decision == Decision::Wait { wanted } else { 0 };
+                self.claim = Some(Queued::new((), claimed, &pressure.claimed_bytes));
+                return None;
+            }
+        };
         if source != Source::FreeMemory {
             let transfer = match need {
                 Need::Input => Transfer::input(client),
@@ -220,16 +243,25 @@ impl Grants {
             let loan = Loan { transfer, source, since_ms };
             self.loans.insert(key, Queued::new(loan, shared, &pressure.share_bytes));
             if source != Source::Share {
-                self.turns[usize::from(client.remote.is_some())].get_or_insert(key);
+                self.turns[lane(client)].get_or_insert(key);
             }
         }
         Some(source)
     }
 
-    fn turn_for(&self, client: &Client, at: Option<usize>, backlog_min: usize, env: &Env) -> Turn {
+    fn turn_for(
+        &self,
+        client: &Client,
+        (at, since_ms): (Option<usize>, Millis),
+        backlog_min: usize,
+        room: &Room,
+        env: &Env,
+    ) -> Turn {
         // Output cannot drain before the urgent session of its link has been served.
         let is_urgent = client.remote.is_some_and(|it| it.is_urgent);
-        let is_offered = match self.turns[usize::from(client.remote.is_some())] {
+        let is_offered = match self.turns[lane(client)] {
+            // The cache evicts for it, so it takes nothing from the client that has the turn.
+            _ if room.covers(client) => true,
             Some((holder, _)) => holder == client.connection,
             // If the first does not fit, the half-read requests of others may be the reason.
             None => {
@@ -247,7 +279,6 @@ impl Grants {
         let forwarded = client.remote.map_or(0, |_| pressure.forwarded_bytes.load(Relaxed));
         let is_alone =
             draining + granted <= shared + forwarded + backlog_min + client.size_without_output();
-        let since_ms = at.map_or(env.now.monotonic_ms, |at| self.queue[at].content.1);
         match (is_urgent || is_offered, is_urgent || is_alone) {
             (false, _) => Turn::None,
             (true, false) => Turn::Offered,

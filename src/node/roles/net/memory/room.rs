@@ -2,9 +2,9 @@
 //! [reservation](crate::engine::base::reservations).
 //!
 //! 1. Such a request arrives in the memory that a full cache leaves free. If that runs out, the
-//!    reservation *covers* its buffers, and reading pauses whenever eviction falls behind. Uploads
-//!    are covered one at a time, unless they are slow. Otherwise, each would take the room of the
-//!    others, and none would finish before the cache is empty.
+//!    reservation *covers* its buffers, and it waits for a [grant](super::grants) whenever eviction
+//!    falls behind. Uploads are covered one at a time, unless they are slow. Otherwise, each would
+//!    take the room of the others, and none would finish before the cache is empty.
 //! 2. Once it is complete, it waits for its turn, and for the room to run in.
 //! 3. The command that ends its turn goes just ahead of it into the same entry, so that no other
 //!    write can take the room.
@@ -27,7 +27,7 @@ use crate::net::ring::Connection;
 use crate::node::memory::Bound;
 use crate::node::memory::rule::timers::{EVICTION_MS, SLOW_MS, STALL_MS};
 use crate::node::roles::net::client::verdict::{Request, Verdict};
-use crate::node::roles::net::client::waits::{Cause, Hold, Reason, Waits};
+use crate::node::roles::net::client::waits::{Cause, Hold, Waits};
 use crate::node::roles::net::client::{Client, Clients, PROGRESS_BYTES, Progress};
 use crate::node::roles::net::env::Env;
 use crate::node::roles::net::pass::{Pass, proposals};
@@ -36,8 +36,7 @@ use crate::numbers::Millis;
 
 #[derive(Default)]
 pub(crate) struct Room {
-    /// The clients that hold or have announced a large request.
-    uploads: HashMap<Connection, Upload>,
+    covered: HashMap<Connection, Progress>,
     turn: Option<Turn>,
     last_number: u64,
     /// What the covered uploads add to the reservation of the turn.
@@ -50,13 +49,6 @@ pub(crate) struct Room {
     first: Option<(Holder, Reservation)>,
     /// When keys were last being evicted for a reservation, or a request had its turn.
     busy_ms: Millis,
-}
-
-#[derive(Default)]
-struct Upload {
-    progress: Progress,
-    waiting_since_ms: Option<Millis>,
-    is_covered: bool,
 }
 
 /// The complete request for which this role has asked.
@@ -77,32 +69,35 @@ struct Size {
     copies: usize,
 }
 
-/// The checks.
+/// Requests that are still arriving.
 impl Room {
-    /// Decides whether the client may receive more of its request.
-    #[inline]
-    pub(crate) fn check_upload(&mut self, client: &Client, env: &Env) -> Result<(), Reason> {
-        if !is_large(client, env) {
-            return Ok(());
-        }
-        let upload = self.uploads.entry(client.connection).or_default();
+    /// Whether the cache has room for more of a request that has waited in vain from `since_ms` on.
+    /// If not, the cache may begin to evict for it.
+    pub(super) fn admits(&mut self, client: &Client, since_ms: Millis, env: &Env) -> bool {
         let claimed = self.first.map_or(0, |(_, it)| it.growth + it.working) as usize;
-        let left = if upload.is_covered { 0 } else { reservable_bytes(env) };
-        if client.partial_argument.is_some() || is_free(next_bytes(client) + claimed + left, env) {
-            upload.waiting_since_ms = None;
-            return Ok(());
+        let fits = |left: usize| is_free(next_bytes(client) + claimed + left, env);
+        if !is_large(client, env) || !self.covers(client) && fits(reservable_bytes(env)) {
+            return true;
         }
-        let since_ms = *upload.waiting_since_ms.get_or_insert(env.now.monotonic_ms);
-        let until_ms = self.busy_ms.clamp(since_ms, since_ms + EVICTION_MS) + STALL_MS;
-        let is_overdue = env.now.monotonic_ms >= until_ms;
-        let is_covering = &mut self.is_covering[lane(client)];
-        if !upload.is_covered && (is_overdue || !*is_covering) {
-            (upload.is_covered, *is_covering) = (true, true);
-            return self.check_upload(client, env);
+        if env.now.monotonic_ms >= since_ms + STALL_MS || !self.is_covering[lane(client)] {
+            self.covered.entry(client.connection).or_default();
+            self.is_covering[lane(client)] = true;
         }
-        if is_overdue { Ok(()) } else { Err(Cause::UploadRoom.into()) }
+        self.covers(client) && fits(0)
     }
 
+    pub(super) fn covers(&self, client: &Client) -> bool {
+        self.covered.contains_key(&client.connection)
+    }
+
+    /// The last time at which the cache has worked for a request that waits from `since_ms` on.
+    pub(super) fn evicted_until_ms(&self, since_ms: Millis) -> Millis {
+        self.busy_ms.clamp(since_ms, since_ms + EVICTION_MS)
+    }
+}
+
+/// Complete requests.
+impl Room {
     /// Decides on a large command that is about to enter the pass.
     pub(crate) fn check_command(
         &mut self,
@@ -180,7 +175,7 @@ impl Room {
     #[inline]
     pub(crate) fn redeem(&mut self, client: &Client, pass: &mut Pass, env: &Env) {
         if self.turn.take_if(|it| it.connection == client.connection).is_some() {
-            self.uploads.remove(&client.connection);
+            self.covered.remove(&client.connection);
             self.propose(pass, env);
         }
     }
@@ -191,7 +186,7 @@ impl Room {
         env.shared.apply.room.has_reservations()
             || self.turn.is_some()
             || self.proposed.is_some()
-            || !self.uploads.is_empty()
+            || !self.covered.is_empty()
     }
 
     /// Follows the clients and the applied state. Precondition: all clients are in the table.
@@ -232,15 +227,15 @@ impl Room {
         let (mut held, mut next, now_ms) = (0, [0; 2], env.now.monotonic_ms);
         let large = env.shared.apply.room.large_bytes();
         self.is_covering = [false; 2];
-        self.uploads.retain(|&connection, upload| {
+        self.covered.retain(|&connection, progress| {
             let Some(client) = clients.get(connection) else { return false };
             let position = ((client.request_bytes() / PROGRESS_BYTES) as u64, 0);
             // A forwarded request keeps its buffers until it is answered.
             let forwarded = client.plain.as_ref().map_or(0, |it| it.counted_bytes);
             let is_kept = (is_large(client, env) || large.is_some_and(|it| forwarded >= it))
-                && (upload.progress.stalled_ms(position, now_ms) < STALL_MS
+                && (progress.stalled_ms(position, now_ms) < STALL_MS
                     || matches!(client.hold(), Hold::Queued(_)));
-            if is_kept && upload.is_covered {
+            if is_kept {
                 let lane = lane(client);
                 self.is_covering[lane] |= client.transfer_ms(now_ms) < SLOW_MS;
                 held += client.request_capacity() + forwarded;
@@ -329,7 +324,7 @@ fn is_large(client: &Client, env: &Env) -> bool {
 }
 
 /// Remote sessions take turns among themselves, since plain clients may be waiting for them.
-fn lane(client: &Client) -> usize {
+pub(super) fn lane(client: &Client) -> usize {
     usize::from(client.remote.is_some())
 }
 

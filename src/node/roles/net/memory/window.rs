@@ -1,6 +1,7 @@
 //! While the clients pool is tight, requests stay with their senders. Each connection is read by a
 //! small window at a time, which is all that it holds without a grant.
 
+use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::base::limits::RING_BYTES;
@@ -35,11 +36,14 @@ impl Window {
     /// Whether the client may receive more of its request without a further grant.
     #[inline]
     pub(crate) fn covers(&self, client: &Client) -> bool {
-        let missing = client.missing_bytes();
-        client.request_bytes() + missing <= self.bytes.unwrap_or(FREE_BYTES)
+        let (held, missing) = (client.request_bytes(), client.missing_bytes());
+        // Spare capacity could otherwise let any number of long arguments pass.
+        let is_first_long = |it: &Range<usize>| {
+            it.len() > FREE_BYTES && held - client.input.len() + it.start <= FREE_BYTES
+        };
+        held + missing <= self.bytes.unwrap_or(FREE_BYTES)
             || client.partial_argument.is_some()
-            || missing == 0 && client.parse.cut().is_some_and(|it| it.len() > FREE_BYTES)
-            || client.is_own_thread
+            || missing == 0 && client.parse.cut().is_some_and(is_first_long)
     }
 
     /// Follows the pool. Precondition: all clients are in the table.

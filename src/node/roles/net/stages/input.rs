@@ -48,7 +48,6 @@ impl NetRole {
     pub(crate) fn continue_input(&mut self, ring: &mut Ring, client: &mut Client) {
         match self.waits.resuming {
             Some(Cause::Credit) => self.reserve_for_partial_argument(ring, client),
-            Some(Cause::UploadRoom) => self.admit_rest(ring, client),
             _ => self.parse_input(ring, client),
         }
         if client.may_parse()
@@ -95,13 +94,10 @@ impl NetRole {
     #[inline]
     fn admit_rest(&mut self, ring: &mut Ring, client: &mut Client) {
         let Self { gate, grants, pool, waits, env, .. } = self;
-        let admitted = gate.room.check_upload(client, env).and_then(|()| {
-            let is_granted = pool.window.covers(client) || grants.ask_for_input(ring, client, env);
-            is_granted.then_some(()).ok_or(Cause::Credit.into())
-        });
-        match admitted {
-            Ok(()) => self.reserve_for_partial_argument(ring, client),
-            Err(reason) => waits.park(client, reason, env),
+        match pool.window.covers(client) || grants.ask_for_input(ring, client, &mut gate.room, env)
+        {
+            true => self.reserve_for_partial_argument(ring, client),
+            false => waits.park(client, Cause::Credit.into(), env),
         }
     }
 
@@ -298,7 +294,7 @@ impl NetRole {
         self.grants.begin_scan(ring, &self.clients, &self.env);
         let mut has_resumed = false;
         while let Some((connection, need)) =
-            self.grants.grant_next(ring, &mut self.clients, &self.env)
+            self.grants.grant_next(ring, &mut self.clients, &mut self.gate.room, &self.env)
         {
             has_resumed = true;
             match need {
