@@ -130,6 +130,8 @@ pub(crate) enum Feature {
     Draining,
     /// Nodes tell each other how much room they have for the output to subscribers and workers.
     OutputRoom,
+    /// An idle remote session releases its large receipts, without waiting for its next write.
+    Releases,
 }
 
 /// The Redis version whose options and results a cluster has. Scripts can store it, so changing it

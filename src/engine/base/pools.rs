@@ -112,7 +112,8 @@ impl Pools {
         self.limit as usize / 64
     }
 
-    /// The replies that a node keeps for those. They fit into the allowance for fragmentation.
+    /// The replies that the engine keeps for those, which fit into the allowance for fragmentation.
+    /// Even a full node has as much again for those that the engine spills.
     pub(crate) fn receipts(self) -> usize {
         self.limit as usize / 128
     }

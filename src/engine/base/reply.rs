@@ -316,6 +316,17 @@ impl Reply {
         self.buffer.len() + self.lent_bytes
     }
 
+    /// Appends what was written since the buffer had `start` bytes to `output`, with lent values.
+    #[inline]
+    pub(in crate::engine) fn copy_from(&self, mut start: usize, output: &mut Vec<u8>) {
+        for Lent { at, bytes } in &self.lent[self.lent.partition_point(|it| it.at <= start)..] {
+            output.extend_from_slice(&self.buffer[start..*at]);
+            output.extend_from_slice(bytes);
+            start = *at;
+        }
+        output.extend_from_slice(&self.buffer[start..]);
+    }
+
     /// Keeps the first `len` bytes of the buffer, and drops any lent values after them.
     #[inline]
     pub(crate) fn truncate(&mut self, len: usize) {

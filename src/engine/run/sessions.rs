@@ -12,7 +12,7 @@ use crate::engine::state::blocked::WaitEnd;
 use crate::engine::state::replicated::Replicated;
 use crate::engine::state::sessions::Adoption;
 use crate::engine::state::sessions::notes::{Address, Event, Note, Notes, Span, Subject};
-use crate::engine::state::sessions::receipts::{NOT_RUN, reply_bytes_max};
+use crate::engine::state::sessions::receipts::{Allowance, NOT_RUN, copy_of};
 use crate::numbers::{MemberId, Millis};
 
 /// The most memory for receipts, and for sessions, whatever the memory limit.
@@ -20,6 +20,9 @@ const BYTES_MAX: usize = 64 << 20;
 
 /// No further request of a span is recorded together with replies of this size.
 const RECORD_BYTES: usize = 16 << 10;
+
+/// A reply that is built only for its receipt may have this size before free memory is checked.
+const UNCHECKED_BYTES: usize = 1 << 20;
 
 const ONE_REQUEST: Progress = Progress { requests: 1, last: Ran::Replied, skipped: 0 };
 
@@ -107,15 +110,13 @@ impl Engine {
         (now_ms, random): (Millis, &mut Random),
     ) -> Option<Progress> {
         let (start, written) = (reply.buffer.len(), reply.written());
-        let (name, bytes_max) = (span.address.name, self.receipts_max());
-        let (is_discarded, outer) = (reply.is_discarded(), (reply.protocol, reply.borrows));
+        let (name, allowance) = (span.address.name, self.receipt_allowance());
+        let (is_discarded, protocol) = (reply.is_discarded(), reply.protocol);
         reply.protocol = if span.is_resp3 { Protocol::Resp3 } else { Protocol::Resp2 };
         quota.reply_bytes = quota.reply_bytes.min(RECORD_BYTES);
         if is_discarded {
-            reply.set_bound(ReplyBound::Bytes(
-                start + 2 * RECORD_BYTES + reply_bytes_max(bytes_max),
-            ));
-            (reply.borrows, quota.reply_bytes) = (false, RECORD_BYTES);
+            self.bound_for_receipt(reply);
+            quota.reply_bytes = RECORD_BYTES;
         }
         let progress = self.run_some(rest, quota, reply, now_ms, random);
         if let Some(Progress { requests, last: Ran::Waits(_), .. }) = progress {
@@ -124,12 +125,10 @@ impl Engine {
                 .sessions
                 .set_blocked(name, span.first.saturating_add((requests - 1).into()));
         }
-        // Lent values are missing from the buffer.
-        let replies =
-            Some(&reply.buffer[start..]).filter(|it| it.len() == reply.written() - written);
+        let replies = (reply.written() - written, |to: &mut _| reply.copy_from(start, to));
         let receipts = &mut self.sharding.sessions.receipts;
-        receipts.add((name, span.first), replies.unwrap_or_default(), span.acknowledges, bytes_max);
-        (reply.protocol, reply.borrows) = outer;
+        receipts.add((name, span.first), replies, span.acknowledges, allowance);
+        reply.protocol = protocol;
         if is_discarded {
             reply.truncate(start);
             reply.set_bound(ReplyBound::Discard);
@@ -160,6 +159,9 @@ impl Engine {
             Event::End { client, is_agreed } => {
                 sessions.end(SessionId { member: host, number: client }, is_agreed);
             }
+            Event::Release { client } => {
+                sessions.release(SessionId { member: host, number: client })
+            }
             Event::Adopt { to, from, number, unanswered, fences, is_repeated } => {
                 sessions.open(to.link, host, None, quota);
                 if fences {
@@ -174,8 +176,10 @@ impl Engine {
                     Adoption::Absent | Adoption::Unknown => return reply.unbounded(Reply::null),
                 };
                 if !reply.is_discarded() {
-                    let history = self.sharding.sessions.receipts.history(to.name, last);
-                    reply.unbounded(|reply| reply.bulk(&history));
+                    let receipts = &self.sharding.sessions.receipts;
+                    reply.unbounded(|reply| receipts.write_history(to.name, last, reply));
+                    // The history may have popped data, so its session must not be evicted.
+                    self.local.stats.pops += 1;
                 }
             }
         }
@@ -183,7 +187,7 @@ impl Engine {
 
     /// Moves a session's locks. Its entry node makes up for the watches and the blocked command.
     fn hand_over_session(&mut self, from: SessionId, to: Address, unanswered: u64) {
-        let (request, bytes_max) = ((to.name, unanswered), self.receipts_max());
+        let (request, allowance) = ((to.name, unanswered), self.receipt_allowance());
         let to = SessionId { member: self.current.origin, number: to.client };
         let is_awaited =
             unanswered > 0 && self.sharding.sessions.blocked_request(to) == Some(request);
@@ -191,7 +195,7 @@ impl Engine {
         let is_put_back = is_awaited && self.put_back_popped(from);
         let Replicated { keyspace, waiting, locks, sharding, .. } = &mut self.replicated;
         if waiting.recall(keyspace, from) && is_awaited || is_put_back {
-            sharding.sessions.receipts.add(request, NOT_RUN, true, bytes_max);
+            sharding.sessions.receipts.add(request, copy_of(NOT_RUN), true, allowance);
         }
         waiting.handovers.forget_session(from);
         keyspace.drop_watches(from);
@@ -216,17 +220,17 @@ impl Engine {
     /// Keeps the outcomes of the blocked commands that have ended since the last call.
     #[inline(never)]
     pub(super) fn keep_served(&mut self) {
-        let bytes_max = self.receipts_max();
+        let allowance = self.receipt_allowance();
         let Replicated { waiting, sharding, .. } = &mut self.replicated;
         for served in waiting.newly_served() {
             let Some(request) = sharding.sessions.blocked_request(served.session) else { continue };
             let receipts = &mut sharding.sessions.receipts;
             match &mut served.end {
-                WaitEnd::Again(_) => receipts.add(request, NOT_RUN, false, bytes_max),
+                WaitEnd::Again(_) => receipts.add(request, copy_of(NOT_RUN), false, allowance),
                 WaitEnd::Reply(reply)
                 | WaitEnd::Elements { reply, .. }
                 | WaitEnd::Denied { reply, .. } => {
-                    receipts.add(request, reply, false, bytes_max);
+                    receipts.add(request, copy_of(reply), false, allowance);
                     if served.session.member != self.local.member {
                         *reply = Vec::new();
                     }
@@ -263,7 +267,13 @@ impl Engine {
         self.keyspace.pools().map_or(BYTES_MAX, |it| it.sessions().min(BYTES_MAX))
     }
 
-    pub(super) fn receipts_max(&self) -> usize {
-        self.keyspace.pools().map_or(BYTES_MAX, |it| it.receipts().min(BYTES_MAX))
+    fn receipt_allowance(&self) -> Allowance {
+        let bytes_max = self.keyspace.pools().map_or(BYTES_MAX, |it| it.receipts().min(BYTES_MAX));
+        Allowance { bytes_max, spill: self.local.memory.hooks.spill }
+    }
+
+    /// Bounds a reply that only another node sends.
+    pub(super) fn bound_for_receipt(&self, reply: &mut Reply) {
+        reply.set_bound_after(self.local.memory.hooks.receipt_bound, UNCHECKED_BYTES);
     }
 }

@@ -12,7 +12,6 @@ use crate::engine::command::{Awaited, Need, spec};
 use crate::engine::handlers::context::dispatch::propagate;
 use crate::engine::keyspace::Place;
 use crate::engine::state::blocked::{Due, Waiter};
-use crate::engine::state::sessions::receipts::reply_bytes_max;
 use crate::engine::state::sharding::Route;
 use crate::level::Feature;
 use crate::numbers::Millis;
@@ -136,7 +135,7 @@ impl Engine {
         let spec = spec(waiter.command);
         let is_kept = self.sharding.sessions.contains(waiter.session) && spec.is_write();
         if !is_wanted && is_kept && !self.keyspace.is_recording() {
-            reply.set_bound(ReplyBound::Bytes(reply_bytes_max(self.receipts_max())));
+            self.bound_for_receipt(&mut reply);
         } else if !is_wanted {
             reply.set_bound(self.discarded_reply_bound());
         } else if spec.awaits == Some(Awaited::Stream) || spec.may_amplify() {

@@ -8,18 +8,19 @@
 //! 3. What a pool can do without, once that pool runs out of room. A pool may keep its own size
 //!    until memory is almost exhausted, so that a full node still has a log and compiled scripts.
 //!    - Clients: spare buffers, as the first remedy of the rule.
-//!    - Replication: more and more of the log, and at last the snapshot of a configured interval.
-//!      While an entry waits for memory, also the attachments of writes that are not in the log.
+//!    - Replication: more and more of the log, then the snapshot of a configured interval, and at
+//!      last the receipts of remote sessions. While an entry waits for memory, also the attachments
+//!      of writes that are not in the log.
 //!    - Scratch: compiled scripts and other caches.
 //!
 //! Freed memory is returned to the system first, in case that is enough. [`Ledger::make_room`]
-//! frees snapshots and flushed data at once, on any thread. Only their own roles can free the rest,
-//! so those check every few milliseconds.
+//! frees snapshots, flushed data and receipts at once, on any thread. Only their own roles can free
+//! the rest, so those check every few milliseconds.
 
 use super::{Ledger, gauge};
 use crate::engine::base::pools::Pool;
 
-/// A configured snapshot leaves this share of the replication pool free, as a divisor.
+/// A configured snapshot and receipts leave this share of the replication pool free, as a divisor.
 const FREE_SHARE_MIN: usize = 6;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +30,7 @@ pub(crate) enum Expendable {
     FlushedData(u64),
     Log,
     ConfiguredSnapshot,
+    Receipts,
     Caches,
 }
 
@@ -39,7 +41,8 @@ pub(crate) enum Bound {
     Pool(Pool),
     /// This size of the process.
     Process(u64),
-    /// The same for a caller that fails otherwise, so purges have no rate limit.
+    /// The same for a caller that fails otherwise, so purges have no rate limit, and all receipts
+    /// give way.
     Hard(u64),
     /// A hard bound at the most that is safe.
     Limit,
@@ -60,8 +63,13 @@ impl Ledger {
         let fits = || self.in_use().saturating_add(bytes as u64) <= threshold;
         let missing = if holds_after_purge(fits) { 0 } else { bytes };
         self.kept_snapshot.give_way(self, Expendable::ConfiguredSnapshot, missing);
+        if !fits() {
+            self.receipts.give_way(self, bytes);
+        }
         if matches!(bound, Bound::Hard(_)) && !fits() {
             gauge::purge_and_measure();
+            self.receipts
+                .free(self.in_use().saturating_add(bytes as u64).saturating_sub(threshold));
         }
         fits()
     }
@@ -102,6 +110,9 @@ impl Ledger {
                 .max(pools.transfer_floor()),
             Expendable::ConfiguredSnapshot => in_pool(Pool::Replication, pools.lend_below())
                 .saturating_sub(pools.size(Pool::Replication) as usize / FREE_SHARE_MIN),
+            Expendable::Receipts => self
+                .kept_below(Expendable::ConfiguredSnapshot, held, bytes as usize)
+                .max(pools.receipts()),
             Expendable::Caches => in_pool(Pool::Scratch, pools.reclaim_above()),
         }
     }

@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use super::flushed::FlushedData;
 use super::kept_snapshot::KeptSnapshot;
 use super::rule::{KEPT_SHARE, Usage};
+use super::spilled::SpilledReceipts;
 use super::{Limits, MemoryLimit, Source, Stage, gauge};
 use crate::engine::base::pools::{Pool, Pools};
 
@@ -21,6 +22,7 @@ pub(crate) const TRANSIENT_POOLS: [Pool; 2] = [Pool::Clients, Pool::Replication]
 pub(crate) struct Ledger {
     pub(crate) flushed: Arc<FlushedData>,
     pub(crate) kept_snapshot: KeptSnapshot,
+    pub(crate) receipts: SpilledReceipts,
     limits: Mutex<Limits>,
     /// A copy of [`Limits::usable`] that needs no lock.
     usable: AtomicU64,
@@ -47,14 +49,17 @@ impl Ledger {
 
     pub(super) fn with_gauges(limit: u64, in_use: fn() -> u64, spare: fn() -> u64) -> Arc<Self> {
         let limits = Limits::of(MemoryLimit { bytes: limit, source: Source::Machine }).into();
+        let used: [Arc<AtomicUsize>; Pool::ALL.len()] = Default::default();
+        let total = Arc::clone(&used[Pool::Replication as usize]);
         Arc::new(Self {
             flushed: Arc::default(),
             kept_snapshot: KeptSnapshot::default(),
+            receipts: SpilledReceipts::new(Charge { total, bytes: 0 }),
             limits,
             usable: limit.into(),
             is_dense: false.into(),
             wanted: 0.into(),
-            used: Default::default(),
+            used,
             unused_maxmemory: usize::MAX.into(),
             in_use,
             spare,

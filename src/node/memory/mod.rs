@@ -29,6 +29,7 @@ mod process;
 pub(crate) mod rule;
 pub(crate) mod share;
 pub(crate) mod sockets;
+mod spilled;
 mod stage;
 mod trimmer;
 

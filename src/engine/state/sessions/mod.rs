@@ -214,6 +214,11 @@ impl Sessions {
         }
     }
 
+    /// Frees a session's receipts, unless it has moved.
+    pub(crate) fn release(&mut self, id: SessionId) {
+        self.names.get(&id).into_iter().for_each(|name| self.receipts.remove(*name));
+    }
+
     /// Moves the grace periods along with a step of the clock.
     pub(crate) fn follow_step(&mut self, step: Skew) {
         let of_links = self.links.values_mut().map(|link| &mut link.deadline_ms);

@@ -70,6 +70,10 @@ pub(crate) enum Event {
         fences: bool,
         is_repeated: bool,
     },
+    /// The entry node has all replies so far. Since [`Feature::Releases`](crate::level::Feature).
+    Release {
+        client: u64,
+    },
 }
 
 #[derive(Archive, Serialize, Deserialize, Default)]

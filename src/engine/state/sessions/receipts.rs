@@ -1,28 +1,46 @@
 //! Receipts: the replies to a session's logged requests, kept until its entry node has them.
 //!
-//! They are not replicated. A node lacks those that were too large, that newer ones have displaced,
-//! or that precede its snapshot. The outcome of such a request is then unknown.
+//! The engine has a small allowance for them. It *spills* the rest to the node, which keeps them
+//! while it has free memory. They are not replicated, so a node lacks those that it had no memory
+//! for, or that precede its snapshot. The outcome of such a request is then unknown.
 
 use std::collections::BTreeMap;
 
 use memchr::memmem;
 
 use crate::base::resp;
+use crate::base::shared_bytes::{SHARED_LEN_MIN, SharedBytes};
 use crate::engine::base::error::CommandError;
+use crate::engine::base::reply::Reply;
 
 /// The receipt of a blocked command that was cancelled, and should be sent again.
 pub(crate) const NOT_RUN: &[u8] = b"?\r\n";
 
-/// A larger reply is kept only in spare room.
-const LARGE_REPLY_BYTES: usize = 1 << 20;
+/// Up to this size, a session's receipts are never spilled, and their buffer is reused.
+pub(crate) const SMALL_BYTES: usize = 1 << 10;
 
-/// The cost of a session without its buffer, and the largest buffer that is reused.
-const ENTRY_BYTES: usize = 64;
-const REUSED_BYTES_MAX: usize = 1 << 10;
+/// The cost of a session without its buffer, and of a handle.
+const ENTRY_BYTES: usize = 96;
+const HANDLE_BYTES: usize = 32;
 
-/// The largest reply that is kept if all receipts may take `bytes_max`.
-pub(crate) fn reply_bytes_max(bytes_max: usize) -> usize {
-    LARGE_REPLY_BYTES.max(bytes_max / 4)
+/// A handle to records that the node may free at any time. Dropping it frees them too.
+pub(crate) trait Spilled: Send + Sync {
+    fn get(&self) -> Option<SharedBytes>;
+}
+
+/// Builds and keeps records of the given size, if the node has the memory.
+pub(crate) type Spill = fn(usize, &mut dyn FnMut() -> Vec<u8>) -> Option<Box<dyn Spilled>>;
+
+/// The memory for receipts.
+#[derive(Clone, Copy)]
+pub(crate) struct Allowance {
+    pub(crate) bytes_max: usize,
+    pub(crate) spill: Spill,
+}
+
+/// Encoded replies, as [`Receipts::add`] takes them.
+pub(crate) fn copy_of(replies: &[u8]) -> (usize, impl Fn(&mut Vec<u8>)) {
+    (replies.len(), |records| records.extend_from_slice(replies))
 }
 
 #[derive(Default)]
@@ -34,6 +52,8 @@ pub(crate) struct Receipts {
 
 #[derive(Default)]
 struct Kept {
+    /// The earlier records, in order.
+    spilled: Vec<Box<dyn Spilled>>,
     /// Each record has a request's number, a length, and the replies from that request on. It
     /// replaces an earlier one with that number, since a popped element can be put back.
     records: Vec<u8>,
@@ -43,65 +63,100 @@ struct Kept {
 
 impl Kept {
     fn bytes(&self) -> usize {
-        if self.records.is_empty() { 0 } else { ENTRY_BYTES + self.records.capacity() }
+        ENTRY_BYTES + self.records.capacity() + HANDLE_BYTES * self.spilled.capacity()
+    }
+
+    /// Spills its records, followed by `len` bytes that `write` adds. Returns whether it could.
+    #[cold]
+    fn spill(&mut self, len: usize, write: impl Fn(&mut Vec<u8>), spill: Spill) -> bool {
+        let spilled = spill(self.records.len() + len, &mut || {
+            let mut records = Vec::with_capacity(self.records.len() + len);
+            records.extend_from_slice(&std::mem::take(&mut self.records));
+            write(&mut records);
+            records
+        });
+        spilled.map(|it| self.spilled.push(it)).is_some()
     }
 }
 
 impl Receipts {
+    /// Spilled records do not count.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Keeps the replies to a session's requests from `first` on, and its earlier ones unless they
-    /// are acknowledged. Beyond `bytes_max`, the least recently active sessions lose theirs.
+    /// Keeps the replies to a session's requests from `first` on, which have `len` bytes, and its
+    /// earlier ones unless they are acknowledged.
     pub(crate) fn add(
         &mut self,
         (name, first): (u64, u64),
-        replies: &[u8],
+        (len, write_replies): (usize, impl Fn(&mut Vec<u8>)),
         acknowledges: bool,
-        bytes_max: usize,
+        Allowance { bytes_max, spill }: Allowance,
     ) {
-        let fits = replies.len() <= bytes_max.min(2 * reply_bytes_max(bytes_max));
-        let replies = if fits { replies } else { &[] };
-        let kept = self.by_name.entry(name).or_default();
+        let kept = self.by_name.entry(name).or_insert_with(|| {
+            self.bytes += ENTRY_BYTES;
+            Kept::default()
+        });
         self.bytes -= kept.bytes();
         if acknowledges {
+            kept.spilled = Vec::new();
             kept.records.clear();
-            kept.records.shrink_to(REUSED_BYTES_MAX);
+            kept.records.shrink_to(SMALL_BYTES);
         }
-        kept.records.extend([first, replies.len() as u64].map(u64::to_le_bytes).as_flattened());
-        kept.records.extend_from_slice(replies);
+        let header = |len: usize| [first, len as u64].map(u64::to_le_bytes);
+        let write = |records: &mut Vec<u8>| {
+            records.extend_from_slice(header(len).as_flattened());
+            write_replies(records);
+        };
+        if len < SHARED_LEN_MIN {
+            write(&mut kept.records);
+        } else if !kept.spill(size_of_val(&header(len)) + len, write, spill) {
+            kept.records.extend_from_slice(header(0).as_flattened());
+        }
         self.additions += 1;
         kept.age = self.additions;
         self.bytes += kept.bytes();
         if self.bytes > bytes_max {
-            self.shrink_to(bytes_max / 4 * 3);
+            self.shrink_to(bytes_max / 4 * 3, spill);
         }
     }
 
-    /// Large receipts go first, so that one client's cannot displace those of all others.
+    /// Large receipts go first, so that one client's cannot displace those of all others. Small
+    /// ones are dropped, beginning with the least recently active session.
     #[cold]
-    fn shrink_to(&mut self, bytes: usize) {
-        let all = self.by_name.iter();
-        let mut all = Vec::from_iter(all.map(|(name, it)| (it.bytes(), it.age, *name)));
-        let class =
-            |bytes| [LARGE_REPLY_BYTES, REUSED_BYTES_MAX].map(|it| bytes <= ENTRY_BYTES + it);
-        all.sort_by_key(|(bytes, age, _)| (class(*bytes), *age));
-        for (_, _, name) in all {
-            if self.bytes > bytes {
-                self.remove(name);
+    fn shrink_to(&mut self, bytes: usize, spill: Spill) {
+        let rank = |(name, it): (&u64, &Kept)| (it.records.len() <= SMALL_BYTES, it.age, *name);
+        let mut all = Vec::from_iter(self.by_name.iter().map(rank));
+        all.sort_unstable();
+        for (is_small, _, name) in all {
+            if self.bytes <= bytes {
+                return;
+            }
+            let Some(mut kept) = self.take(name) else { continue };
+            if !is_small && kept.spill(0, |_| {}, spill) {
+                self.bytes += kept.bytes();
+                self.by_name.insert(name, kept);
             }
         }
     }
 
     pub(crate) fn remove(&mut self, name: u64) {
-        self.bytes -= self.by_name.remove(&name).map_or(0, |it| it.bytes());
+        self.take(name);
     }
 
-    /// Encodes a session's [`History`].
-    pub(crate) fn history(&self, name: u64, last: u64) -> Vec<u8> {
-        let records = self.by_name.get(&name).map_or(&[][..], |it| &it.records);
-        [&last.to_le_bytes(), records].concat()
+    fn take(&mut self, name: u64) -> Option<Kept> {
+        self.by_name.remove(&name).inspect(|kept| self.bytes -= kept.bytes())
+    }
+
+    /// Replies with a session's encoded [`History`]. Spilled records are lent.
+    pub(crate) fn write_history(&self, name: u64, last: u64, reply: &mut Reply) {
+        let none = Kept::default();
+        let Kept { spilled, records, .. } = self.by_name.get(&name).unwrap_or(&none);
+        // Records that the node has freed may have replaced any earlier one.
+        let pieces = Vec::from_iter(spilled.iter().rev().map_while(|it| it.get()));
+        let len = pieces.iter().map(|it| it.len()).sum();
+        reply.lend((&last.to_le_bytes(), records), len, 0, pieces.into_iter().rev());
     }
 }
 

@@ -3,14 +3,18 @@
 
 use std::collections::VecDeque;
 
+use memchr::memmem;
+
 use super::notes::{Address, Event, Note, Notes, Span, Subject};
-use super::receipts::{History, NOT_RUN, Receipts};
+use super::receipts::{Allowance, History, NOT_RUN, Receipts, Spill, Spilled, copy_of};
 use crate::base::random::Random;
 use crate::base::resp::{self, Header};
+use crate::base::shared_bytes::SharedBytes;
 use crate::engine::Engine;
 use crate::engine::base::reply::{Protocol, Reply, ReplyBound};
 use crate::engine::command::batch::{Batch, Caller};
 use crate::engine::command::lookup;
+use crate::engine::handlers::context::node_memory::MemoryHooks;
 use crate::engine::testing::{advance, engine, flat};
 use crate::numbers::{Index, MemberId};
 use crate::snapshot::{Reader, write};
@@ -279,29 +283,63 @@ fn a_session_beyond_the_quota_runs_but_cannot_move() {
     assert!(shard.adopt(0, 1).is_none() && shard.adopt(0, 2).is_some());
 }
 
-#[test]
-fn large_receipts_make_room_for_small_ones() {
-    let mut receipts = Receipts::default();
-    receipts.add((0, 1), b"+OK\r\n", true, 100_000);
-    for name in 1..100 {
-        receipts.add((name, 1), &b"+OK\r\n".repeat(2000), true, 100_000);
-        assert!(receipts.bytes() <= 100_000);
+/// Records that stay until their handle is dropped, unless they contain `freed`.
+impl Spilled for SharedBytes {
+    fn get(&self) -> Option<SharedBytes> {
+        Some(self.clone()).filter(|it| memmem::find(it, b"freed").is_none())
     }
-    let kept =
-        [0, 1, 99].map(|it| History::decode(&receipts.history(it, 1)).unwrap().replies.len());
-    assert_eq!(kept, [1, 0, 1]);
-    (0..100).for_each(|name| receipts.remove(name));
-    assert_eq!(receipts.bytes(), 0);
+}
+
+const SPILL: Spill = |_, build| Some(Box::new(SharedBytes::from(build())));
+
+fn numbers_in(receipts: &Receipts, name: u64) -> Vec<u64> {
+    let mut reply = Reply::default();
+    receipts.write_history(name, 9, &mut reply);
+    history_in(&reply.buffer).unwrap().replies.into_keys().collect()
 }
 
 #[test]
-fn receipts_of_megabytes_displace_only_each_other() {
-    let bulk = |len| format!("${len}\r\n{}\r\n", "x".repeat(len)).into_bytes();
-    let mut receipts = Receipts::default();
-    for name in 0..10 {
-        receipts.add((name, 1), &bulk(if name == 0 { 100_000 } else { 4 << 20 }), true, 16 << 20);
-        assert!(receipts.bytes() <= 16 << 20);
+fn a_large_reply_is_kept_until_its_own_host_releases_it() {
+    for (releasing_link, kept) in [(0, 0), (2, 2)] {
+        let mut shard = Shard::new();
+        let receipt_bound = ReplyBound::FreeMemory(|_| true);
+        let hooks = MemoryHooks { receipt_bound, spill: SPILL, ..MemoryHooks::NONE };
+        shard.0.iter_mut().for_each(|it| it.set_memory_hooks(hooks));
+        shard.commit(0, Some(span(0, 1, true)), "SETRANGE k 20000000 x");
+        let reply = shard.commit(0, Some(span(0, 2, false)), "GETDEL k");
+        shard.commit(releasing_link, Some(Subject::Event(Event::Release { client: 0 })), "EXEC");
+        assert!(shard.0.iter().all(|it| it.sharding.sessions.receipts.bytes() < 4096));
+        let History { last, replies } = shard.adopt(0, 1).unwrap();
+        assert_eq!((last, replies.len()), (2, kept));
+        assert!(replies.get(&2).is_none_or(|it| *it == reply));
     }
-    let kept = [0, 1, 9].map(|it| History::decode(&receipts.history(it, 1)).unwrap().replies.len());
-    assert_eq!(kept, [1, 0, 1]);
+}
+
+#[test]
+fn large_receipts_make_room_for_small_ones() {
+    let never: Spill = |_, _| None;
+    for (spill, kept) in [(never, [1, 0, 1]), (SPILL, [1, 1, 1])] {
+        let (mut receipts, allowance) =
+            (Receipts::default(), Allowance { bytes_max: 100_000, spill });
+        let large = format!("+{}\r\n", "x".repeat(10_000));
+        for name in 0..100 {
+            let reply = if name == 0 { "+OK\r\n" } else { &large };
+            receipts.add((name, 1), copy_of(reply.as_bytes()), true, allowance);
+            assert!(receipts.bytes() <= 100_000);
+        }
+        assert_eq!([0, 1, 99].map(|name| numbers_in(&receipts, name).len()), kept);
+        (0..100).for_each(|name| receipts.remove(name));
+        assert_eq!(receipts.bytes(), 0);
+    }
+}
+
+#[test]
+fn a_freed_receipt_voids_those_that_it_may_have_replaced() {
+    let (mut receipts, allowance) =
+        (Receipts::default(), Allowance { bytes_max: 4096, spill: SPILL });
+    for (number, word) in (1..).zip(["early", "freed", "later", ""]) {
+        let reply = format!("+{}\r\n", word.repeat(20_000));
+        receipts.add((0, number), copy_of(reply.as_bytes()), false, allowance);
+    }
+    assert_eq!(numbers_in(&receipts, 0), [3, 4]);
 }

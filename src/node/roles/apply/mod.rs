@@ -233,7 +233,7 @@ impl ApplyRole {
         self.background.replicas.now_ms = now.monotonic_ms;
     }
 
-    /// Updates the engine's pools, and drops its caches if the node needs their memory.
+    /// Updates the engine's pools, and drops its caches and receipts if the node needs the memory.
     fn charge_engine(&mut self) {
         let engine = &mut self.machine.engine;
         self.responder.pushes.account(engine, &self.outbox);
@@ -247,6 +247,7 @@ impl ApplyRole {
         if held > 0 && self.shared.ledger.must_free(Expendable::Caches, held, 0) {
             engine.shed_scratch();
         }
+        self.shared.ledger.receipts.give_way(&self.shared.ledger, 0);
     }
 
     /// Whether it has, or waits for, work that no message announces.

@@ -21,7 +21,7 @@ use crate::engine::command::demand::Demand;
 use crate::engine::handlers::context::node_memory::MemoryHooks;
 use crate::engine::keyspace::{DefragCursor, Keyspace};
 use crate::node::memory::rule::timers::{CHECK_MS, RELEASE_MS, STALL_MS};
-use crate::node::memory::{Bound, TRANSIENT_POOLS, gauge};
+use crate::node::memory::{Bound, REPLY_BOUND, TRANSIENT_POOLS, gauge};
 use crate::node::shared::status::long_script::{Overseer, with_overseer};
 use crate::numbers::Millis;
 use crate::raft::types::Payload;
@@ -32,6 +32,8 @@ pub(super) const HOOKS: MemoryHooks = MemoryHooks {
     should_reclaim,
     reclaim: reclaim_unused,
     before_allocation,
+    receipt_bound: REPLY_BOUND,
+    spill: |len, build| with_overseer(|core| core.shared.ledger.spill(len, build))?,
     ..MemoryHooks::NONE
 };
 

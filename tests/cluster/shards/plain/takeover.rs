@@ -1,15 +1,18 @@
 //! Remote sessions that move to another node. The clients use a node of the first shard, and keys
 //! of the second.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
-use std::thread;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst};
+use std::{slice, thread};
 
 use support::client::{Client, Value, encode, encode_line};
 use support::cluster::check_digests;
+use support::permit;
+use support::process::peak_anonymous_memory;
 use support::shards::Shards;
 use support::wait::{self, LONG};
 
 use super::{check, client, next, run, start};
+use crate::memory::slow_output::{connect, expect};
 use crate::writers::SetOnDrop;
 
 /// The node of the second shard that has remote sessions.
@@ -212,31 +215,76 @@ fn a_slow_worker_gets_its_large_job_although_the_host_stops() {
     assert!(worker.receive().unwrap().elements()[1] == Value::Bulk(job));
 }
 
-#[test]
-fn a_job_of_megabytes_arrives_although_its_host_dies_after_the_pop() {
-    let mut shards = start(2, 3, "--memory-limit 4gb --no-leader-timeout 60000");
-    let [mut worker, mut producer] = [0; 2].map(|_| client(&shards, 0));
-    let job = vec![b'j'; 8_000_000];
-    assert_eq!(producer.call_argv(&[b"RPUSH", b"a", &job, b"next"]), 2.into());
-    let node = host(&shards);
+/// Has each worker pop an element of `a`, and kills the host before any reply has arrived.
+fn pop_and_kill_host(shards: &mut Shards, workers: &mut [Client], pop: &str) {
+    let node = host(shards);
     let host = &mut shards.direct(shards.ports(1)[node]);
+    let left = run(host, "LLEN a").parse::<usize>().unwrap() - workers.len();
     check(host, "CLIENT PAUSE 60000 WRITE SCOPE NODE", "OK");
-    worker.send_command("LPOP a");
-    wait::until_true("the worker's session", LONG, || {
-        run(host, "CLIENT LIST LIB-NAME mayfly-forwarded").lines().count() == 2
+    workers.iter_mut().for_each(|it| it.send_command(pop));
+    wait::until_true("the paused pops", LONG, || {
+        host.number::<usize>("blocked_clients") == workers.len()
     });
     shards.shards[0][0].pause();
     check(host, "CLIENT UNPAUSE SCOPE NODE", "OK");
-    wait::until_true("the pop", LONG, || run(host, "LLEN a") == "1");
+    wait::until_true("the pops", LONG, || run(host, "LLEN a") == left.to_string());
     shards.shards[1][node].kill();
     shards.shards[0][0].resume();
+}
+
+#[test]
+fn a_job_of_megabytes_arrives_although_its_host_dies_after_the_pop() {
+    let mut shards = start(2, 3, "--memory-limit 256mb --no-leader-timeout 60000");
+    let [mut worker, mut producer] = [0; 2].map(|_| client(&shards, 0));
+    let job = vec![b'j'; 8_000_000];
+    assert_eq!(producer.call_argv(&[b"RPUSH", b"a", &job, b"next"]), 2.into());
+    pop_and_kill_host(&mut shards, slice::from_mut(&mut worker), "LPOP a");
     assert!(worker.receive().unwrap() == Value::Bulk(job));
     check(&mut worker, "LRANGE a 0 -1", "[next]");
 }
 
 #[test]
+fn slow_workers_on_a_full_node_get_all_their_jobs_although_the_host_dies() {
+    const WORKERS: usize = 180;
+    let _permit = permit::whole_machine();
+    for (layout, pop) in
+        [("folded", "LPOP a"), ("split", "EVAL return(redis.call('LPOP','a')) 1 a")]
+    {
+        let options = format!("--memory-limit 256mb --no-leader-timeout 60000 --layout {layout}");
+        let mut shards = start(2, 3, &options);
+        let (mut producer, entry) = (client(&shards, 0), shards.shards[0][0].pid());
+        for key in (0..).take_while(|_| peak_anonymous_memory(entry) < 175 << 20) {
+            check(&mut producer, &format!("SETRANGE {{b}}{key} 999999 x"), "1000000");
+        }
+        let job = "j".repeat(400_000);
+        for len in 1..=WORKERS {
+            check(&mut producer, &format!("RPUSH a {job}"), &len.to_string());
+        }
+        let survivors = shards.shards[1].others(&[host(&shards)]);
+        let mut workers = [(); WORKERS].map(|()| connect(&shards.shards[0], "PING"));
+        pop_and_kill_host(&mut shards, &mut workers, pop);
+        let (reply, done) = (&format!("${}\r\n{job}\r\n", job.len()), &AtomicUsize::new(0));
+        thread::scope(|scope| {
+            for worker in &workers {
+                scope.spawn(move || {
+                    expect(worker, reply.as_bytes(), || done.load(SeqCst) < WORKERS / 8).unwrap();
+                    done.fetch_add(1, SeqCst);
+                });
+            }
+        });
+        assert!(peak_anonymous_memory(entry) < 256 << 20);
+        // The workers are still connected, and send nothing more.
+        for mut node in survivors.into_iter().map(|it| shards.direct(shards.ports(1)[it])) {
+            wait::until_true("the release of the receipts", LONG, || {
+                node.number::<usize>("mem_pool_replication") < 4 << 20
+            });
+        }
+    }
+}
+
+#[test]
 fn a_blocked_consumer_gets_an_entry_of_megabytes_although_its_host_freezes() {
-    let shards = start(2, 3, "--memory-limit 4gb --no-leader-timeout 60000");
+    let shards = start(2, 3, "--memory-limit 256mb --no-leader-timeout 60000");
     let worker = &mut client(&shards, 0);
     check(worker, "XGROUP CREATE a group $ MKSTREAM", "OK");
     worker.send_command("XREADGROUP GROUP group me BLOCK 0 STREAMS a >");

@@ -13,9 +13,11 @@ use std::cell::Cell;
 use super::Context;
 use super::budget::{ARGUMENT_COPIES, AllocationHook, HOOKED_BYTES_MIN, headroom};
 use crate::engine::base::error::CommandError;
+use crate::engine::base::reply::ReplyBound;
 use crate::engine::command::{CommandSpec, EngineHandler};
 use crate::engine::handlers::cost::bytes_of;
 use crate::engine::keyspace::Keyspace;
+use crate::engine::state::sessions::receipts::Spill;
 
 /// Each hook may take its time. Those with a mutable keyspace run between commands and may relocate
 /// data, but none may change the state.
@@ -30,6 +32,9 @@ pub(crate) struct MemoryHooks {
     pub(crate) before_allocation: AllocationHook,
     /// What a command may allocate without a call of `reclaim`. It is not zero.
     pub(crate) spare_bytes: usize,
+    /// Bounds a reply that is built only for its receipt.
+    pub(crate) receipt_bound: ReplyBound,
+    pub(crate) spill: Spill,
 }
 
 impl MemoryHooks {
@@ -39,6 +44,8 @@ impl MemoryHooks {
         reclaim: |_, _| {},
         before_allocation: |_| {},
         spare_bytes: HOOKED_BYTES_MIN,
+        receipt_bound: ReplyBound::FreeMemory(|_| false),
+        spill: |_, _| None,
     };
 }
 

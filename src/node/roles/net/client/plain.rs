@@ -86,6 +86,12 @@ impl PlainClient {
             + self.resumption.as_deref().map_or(0, size_of_val)
     }
 
+    /// The size of the histories that its takeovers are receiving.
+    #[inline]
+    pub(crate) fn history_bytes(&self) -> usize {
+        self.upstreams.iter().map(Upstream::history_bytes).sum()
+    }
+
     /// Queues a reply of this node behind the forwarded requests.
     pub(crate) fn add_reply(&mut self, reply: &[u8]) {
         self.queue.push_reply(reply.to_vec());

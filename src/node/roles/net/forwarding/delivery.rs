@@ -12,6 +12,7 @@ use crate::node::roles::net::env::Env;
 use crate::node::roles::net::features::{pubsub, tracking};
 use crate::node::roles::net::memory::window::Window;
 use crate::node::roles::net::pass::Pass;
+use crate::node::roles::net::upstream::Upstream;
 use crate::node::roles::net::upstream::reader::elements_of;
 use crate::node::shared::mail::{Push, Queued};
 use crate::numbers::{Millis, Ticket};
@@ -91,6 +92,9 @@ impl Forwarding {
             plain.notices.ids = Vec::new();
             plain.reads.end_pipeline();
             plain.queue.reset();
+            if plain.upstreams.iter().any(Upstream::can_release) {
+                context.forwarding.unreleased.insert(context.connection);
+            }
         }
         let exec_reply = (is_done && is_exec).then(|| {
             plain.desync();
@@ -170,8 +174,8 @@ impl Forwarding {
         if plain.flush_at_ms.take_if(|due_ms| is_enough || *due_ms <= now_ms).is_some() {
             ring.flush(connection);
         }
-        let (gathering, gathered) = (&mut self.gathering, plain.gathered_bytes(is_exec));
-        let is_behind = queued > limit;
+        let gathered = plain.gathered_bytes(is_exec) + plain.history_bytes();
+        let (gathering, is_behind) = (&mut self.gathering, queued > limit);
         gathering.update(ring, client, Progress { gathered, written, queued, is_behind }, env);
         let Some(plain) = &mut client.plain else { return };
         // The reply to a write would be lost with its host, so it waits here if there is room.
@@ -188,12 +192,8 @@ impl Forwarding {
                 self.links.multiplexer.set_urgent(ring, upstream.channel, has_turn);
             }
             let is_ahead = upstream.in_flight > 0 && Some(upstream.shard) != awaited;
-            let is_paused = is_held || is_ahead && upstream.reader.unread().len() > limit;
-            match (std::mem::replace(&mut upstream.is_paused, is_paused), is_paused) {
-                (false, true) => ring.pause(upstream.channel),
-                (true, false) => ring.resume(upstream.channel),
-                _ => {}
-            }
+            upstream
+                .set_paused(ring, is_held || is_ahead && upstream.reader.unread().len() > limit);
             is_mid_reply |= upstream.reader.is_cut;
         }
         let is_mid_reply = is_mid_reply || plain.must_close || plain.resumption.is_some();

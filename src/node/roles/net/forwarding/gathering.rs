@@ -15,7 +15,7 @@ use crate::net::ring::{Connection, Ring};
 use crate::node::memory::Bound;
 use crate::node::memory::rule::FREE_BYTES;
 use crate::node::memory::rule::timers::STALL_MS;
-use crate::node::roles::net::client::Client;
+use crate::node::roles::net::client::{Client, Clients};
 use crate::node::roles::net::env::Env;
 use crate::node::roles::net::memory::pool::{ADMITTED_BYTES_MIN, SMALL_CLIENT_BYTES, is_granted};
 use crate::numbers::Millis;
@@ -150,16 +150,26 @@ impl Gathering {
     }
 
     /// The waiting client that may resume. It gets the memory of the last reply, once that is sent.
-    pub(crate) fn pop_next(&mut self, ring: &Ring, env: &Env) -> Option<Connection> {
+    pub(crate) fn pop_next(
+        &mut self,
+        ring: &Ring,
+        clients: &Clients,
+        env: &Env,
+    ) -> Option<Connection> {
         let client = *self.waiting.front()?;
         if let Some(last) = &self.turn {
             let Some(ended_ms) = last.ended_ms else {
                 return self.waiting.pop_front_if(|_| !is_tight(last.bytes, env));
             };
-            // A client that does not read is disconnected when the next reply needs its memory.
+            // A slow client is disconnected when the next reply needs its memory, which must not
+            // happen to one that is reading popped data.
+            let is_reading_pops = || {
+                clients.get(last.client).is_some_and(|it| it.has_unread_pops(ring))
+                    && ring.send_idle_ms(last.client).is_some_and(|ms| ms < STALL_MS)
+            };
             if ring.queued_bytes(last.client) > 0
                 && !is_granted(last.bytes, env)
-                && env.now.monotonic_ms < ended_ms + STALL_MS
+                && (env.now.monotonic_ms < ended_ms + STALL_MS || is_reading_pops())
             {
                 return None;
             }

@@ -137,6 +137,8 @@ pub(super) fn adopt(client: &mut Client, arguments: &[&[u8]], pass: &mut Pass) -
     let (from, fences, is_repeated) = (parse(from)?, parse(fences)?, parse(is_repeated)?);
     let (to, number, unanswered) = (numbering.address, client.requests + 1, parse(unanswered)?);
     (numbering.is_logged, client.session.is_known, client.session.locks) = (true, true, true);
+    // Its reply returns data, like that of a pop.
+    client.window.writes.add();
     pass.push_event(Event::Adopt { to, from, number, unanswered, fences, is_repeated });
     pass.assign_untracked(client, Source::Entry);
     Some(())

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use ahash::RandomState;
 
+use crate::client::Reply;
 use crate::engine::state::acl::{Acl, User};
 use crate::level::Level;
 use crate::net::ring::channels::{LOOPBACK, Multiplexer};
@@ -48,6 +49,7 @@ type Dialed = (ShardId, Result<Accepted, String>);
 struct Accepted {
     address: String,
     name: u64,
+    level: Level,
     connection: Detached,
     keepalive: Detached,
 }
@@ -91,8 +93,8 @@ impl Link {
 }
 
 enum Peer {
-    /// This side has dialed.
-    Owner(ShardId),
+    /// This side has dialed a node of that shard, which supports this level.
+    Owner(ShardId, Level),
     /// The other side has dialed, and logged in as this user, or else as a node.
     Entry(Option<Arc<User>>),
     /// This side gets the keepalives for that link.
@@ -144,6 +146,14 @@ impl Links {
 
     pub(crate) fn name_of(&self, link: Connection) -> Option<u64> {
         self.all.get(&link)?.name
+    }
+
+    /// The highest level that the host at the other end supports.
+    pub(super) fn level_of(&self, link: Connection) -> Level {
+        match self.all.get(&link) {
+            Some(&Link { peer: Peer::Owner(_, level), .. }) => level,
+            _ => Level::LOWEST,
+        }
     }
 
     /// Names a new session, unless it is on this node.
@@ -205,14 +215,15 @@ impl Links {
         for (shard, outcome) in self.dialed.1.try_iter() {
             let mut missing = self.missing.remove(&shard)?;
             match outcome {
-                Ok(Accepted { address, name, connection, keepalive }) => {
+                Ok(Accepted { address, name, level, connection, keepalive }) => {
                     let Detached { socket, tls, input } = connection;
                     let connection = ring.adopt_established(socket, tls);
                     ring.start_metering(connection, usize::MAX);
                     let second = ring.adopt_established(keepalive.socket, keepalive.tls);
                     let peer = Peer::KeepaliveOf(connection);
                     self.all.insert(second, Link::new(peer, address.clone(), None));
-                    self.all.insert(connection, Link::new(Peer::Owner(shard), address, Some(name)));
+                    let peer = Peer::Owner(shard, level);
+                    self.all.insert(connection, Link::new(peer, address, Some(name)));
                     self.current.insert(shard, connection);
                     self.version += 1;
                     return Some((connection, input));
@@ -310,7 +321,7 @@ impl Links {
                     }
                     continue;
                 }
-                Peer::Owner(shard) => {
+                Peer::Owner(shard, _) => {
                     let nodes = topology.record(*shard).map_or(&[][..], |it| &it.details.nodes);
                     let mut alive = nodes.iter().filter(|node| node.health != Health::Failed);
                     (!alive.any(|node| node.address == link.address), true)
@@ -362,11 +373,15 @@ fn dial(
             let mut main = link(Target::Shard(name.clone()));
             let (number, level) = (link_name.to_string(), Level::HIGHEST.to_string());
             let [name, id, number, level] = [&name, &id, &number, &level].map(String::as_bytes);
-            main.call(&[COMMAND, LINK, name, id, number, level]).await?;
+            let level = match main.call(&[COMMAND, LINK, name, id, number, level]).await? {
+                Reply::Integer(level) => Level::from_hello(level as u32),
+                _ => Level::LOWEST,
+            };
             let (address, connection) = main.detach()?;
             let mut second = link(Target::Address(address.clone()));
             second.call(&[COMMAND, KEEPALIVE]).await?;
-            Ok(Accepted { address, name: link_name, connection, keepalive: second.detach()?.1 })
+            let keepalive = second.detach()?.1;
+            Ok(Accepted { address, name: link_name, level, connection, keepalive })
         };
         drop(sender.send((shard, outcome.await.map_err(|error: LinkError| error.to_string()))));
         bell.ring();

@@ -378,7 +378,7 @@ impl PlainClient {
                 Some(mut successor) => {
                     // CLIENT LIST must identify an idle lock holder too.
                     context.sync(&mut successor);
-                    successor.is_synced = false;
+                    (successor.is_synced, successor.is_paused) = (false, upstream.is_paused);
                     self.upstreams.push(successor);
                 }
                 // The locks of slots that have moved no longer depend on their session.

@@ -12,7 +12,7 @@ use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::NodeCommand;
 use crate::engine::state::sessions::notes::Event;
 use crate::engine::state::sharding::Route;
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::net::ring::Ring;
 use crate::node::commands::{self, Outcome};
 use crate::node::roles::net::client::Client;
@@ -26,7 +26,7 @@ use crate::node::roles::net::features::users::Users;
 use crate::node::roles::net::pass::{Pass, proposals};
 use crate::node::roles::net::upstream::protocol::{
     ADOPT, BLOCKED, CATCH_UP, DATABASE, FLUSH, INVALIDATE, KEEPALIVE, LINK, LOGIN, NAME, NOT_RUN,
-    PING, RESOLVE, RESUME, SESSION, STAMP, Stamp, UNDELIVERED, UNWATCH,
+    PING, RELEASE, RESOLVE, RESUME, SESSION, STAMP, Stamp, UNDELIVERED, UNWATCH,
 };
 use crate::node::roles::net::upstream::queue::Target;
 use crate::node::roles::net::upstream::reader::{build, error};
@@ -165,6 +165,8 @@ impl Forwarding {
             [ADOPT, ref arguments @ ..]
                 if let Some(()) = hosting::adopt(client, arguments, host.pass) => {}
             [RESUME, start, cursor] if let Some(()) = hosting::resume(client, start, cursor) => {}
+            [RELEASE] if !env.shared.level().has(Feature::Releases) => {}
+            [RELEASE] => host.pass.add_event(Event::Release { client: client.session.id }, env),
             [UNDELIVERED] => {
                 let ((request, index), session) = (remote.popped, client.session.id);
                 if request == client.requests && env.is_serving() {

@@ -110,8 +110,8 @@ impl Pass {
         if env.is_serving() {
             self.push_event(event);
             self.assign_to_node(1);
-            // Repeated after some of its link's requests, an opening would claim to precede them.
-            if !matches!(event, Event::Open { .. }) {
+            // If they were repeated, these would claim to precede, or to follow, later requests.
+            if !matches!(event, Event::Open { .. } | Event::Release { .. }) {
                 self.pending.session_events.push(event);
             }
         }

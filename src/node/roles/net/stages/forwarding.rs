@@ -132,7 +132,8 @@ impl NetRole {
         for &connection in polled.iter().flatten() {
             self.update_plain_client(ring, connection, |plain, _| plain.is_polled = false);
         }
-        let next = self.forwarding.as_mut().and_then(|it| it.gathering.pop_next(ring, &self.env));
+        let Self { forwarding, clients, env, .. } = self;
+        let next = forwarding.as_mut().and_then(|it| it.gathering.pop_next(ring, clients, env));
         if let Some(next) = next {
             self.update_plain_client(ring, next, |plain, _| plain.awaits_turn = false);
         }
@@ -187,6 +188,7 @@ impl NetRole {
             self.release_withheld(ring, link, false);
         }
         let Self { forwarding: Some(forwarding), env, .. } = self else { return };
+        forwarding.release_receipts(ring, &mut self.clients);
         for session in forwarding.recall_blocked(&mut self.clients, env) {
             self.cleanup.try_unblock(session);
         }
@@ -296,7 +298,7 @@ impl NetRole {
         let Some(&connection) = self.forwarding().clients.get(&channel) else { return };
         self.update_plain_client(ring, connection, |plain, _| {
             let upstream = plain.upstreams.iter_mut().find_map(|it| it.with_channel(channel));
-            upstream.into_iter().for_each(|upstream| upstream.reader.append(bytes));
+            upstream.into_iter().for_each(|upstream| upstream.receive(bytes));
         });
     }
 

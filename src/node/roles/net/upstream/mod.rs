@@ -13,13 +13,13 @@ pub(super) mod topology;
 use crate::base::error_code::ErrorCode;
 use crate::client::encode;
 use crate::engine::base::reply::Protocol;
-use crate::engine::state::sessions::receipts::History;
+use crate::engine::state::sessions::receipts::{History, SMALL_BYTES};
 use crate::net::ring::{Connection, Ring};
 use crate::node::shared::session::Session;
 use crate::numbers::Millis;
 
 use self::protocol::{
-    ACKNOWLEDGE, BLOCKED, COMMAND, FLUSH, Mode, NAME, NOT_RUN, SCRIPT_LINE, SESSION,
+    ACKNOWLEDGE, BLOCKED, COMMAND, FLUSH, Mode, NAME, NOT_RUN, RELEASE, SCRIPT_LINE, SESSION,
 };
 use self::queue::{Encoded, Kind, Request, Target};
 use self::reader::{Reader, error, is_error, text_of};
@@ -48,6 +48,8 @@ pub(crate) struct Upstream {
     pub(crate) has_locks: bool,
     /// A request that cannot be repeated may be in flight.
     pub(crate) has_writes: bool,
+    /// About what the shard keeps as receipts of the last round with such a request.
+    receipt_bytes: usize,
     pub(crate) end: Option<End>,
     /// `None` for a session on this node, which no other can take over.
     pub(crate) names: Option<Names>,
@@ -146,6 +148,7 @@ impl Upstream {
             watches: false,
             has_locks: false,
             has_writes: false,
+            receipt_bytes: 0,
             end: None,
             names,
             sent: 0,
@@ -175,6 +178,38 @@ impl Upstream {
             return Some(self);
         }
         self.takeover.as_mut()?.successor.as_mut().filter(|it| it.channel == channel)
+    }
+
+    /// Pauses or resumes the channel that its replies come from.
+    #[inline]
+    pub(crate) fn set_paused(&mut self, ring: &mut Ring, is_paused: bool) {
+        if std::mem::replace(&mut self.is_paused, is_paused) != is_paused {
+            self.channels().for_each(|it| if is_paused { ring.pause(it) } else { ring.resume(it) });
+        }
+    }
+
+    /// The size of the history that its takeover is receiving, including what has yet to arrive.
+    #[inline]
+    pub(crate) fn history_bytes(&self) -> usize {
+        let successor = self.takeover.as_ref().and_then(|it| it.successor.as_ref());
+        successor.map_or(0, |it| it.reader.unread().len() + it.reader.missing_bytes())
+    }
+
+    #[inline]
+    pub(crate) fn receive(&mut self, bytes: &[u8]) {
+        self.reader.append(bytes);
+        self.receipt_bytes += if self.has_writes { bytes.len() } else { 0 };
+    }
+
+    /// Whether all replies have arrived, and their receipts are worth a [`RELEASE`].
+    #[inline]
+    pub(crate) fn can_release(&self) -> bool {
+        self.receipt_bytes > SMALL_BYTES && self.in_flight == 0 && self.end.is_none()
+    }
+
+    pub(crate) fn release(&mut self, ring: &mut Ring) {
+        self.tell(ring, &[RELEASE]);
+        self.receipt_bytes = 0;
     }
 
     /// Sends a subcommand that belongs to no request.
@@ -226,7 +261,9 @@ impl Upstream {
                 ring.send_copy(self.channel, ACKNOWLEDGE);
                 self.has_writes = false;
             }
-            self.has_writes |= !request.kind.is_repeatable();
+            if !request.kind.is_repeatable() && !self.has_writes {
+                (self.has_writes, self.receipt_bytes) = (true, 0);
+            }
         }
         all.send(request.bytes.clone(), ring, self.channel);
         self.sent += u64::from(request.commands);

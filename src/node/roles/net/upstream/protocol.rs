@@ -50,6 +50,9 @@ pub(crate) const UNDELIVERED: &[u8] = b"UNDELIVERED";
 /// Confirms that all replies have arrived. An empty command is the cheapest to parse.
 pub(crate) const ACKNOWLEDGE: &[u8] = b"*0\r\n";
 
+/// Frees the session's receipts without waiting for a write that would. It has no reply.
+pub(crate) const RELEASE: &[u8] = b"RELEASE";
+
 /// `DATABASE number`: selects the database of the next queued commands. It has no reply.
 pub(crate) const DATABASE: &[u8] = b"DATABASE";
 

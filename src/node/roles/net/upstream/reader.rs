@@ -83,6 +83,11 @@ impl Reader {
         &self.input[self.start..]
     }
 
+    /// What has yet to arrive of the current string.
+    pub(crate) fn missing_bytes(&self) -> usize {
+        self.string_left
+    }
+
     pub(crate) fn capacity(&self) -> usize {
         self.input.capacity()
     }
