@@ -69,23 +69,35 @@ fn only_the_subscribers_that_have_missed_messages_are_disconnected() {
 
 #[test]
 fn a_burst_on_a_follower_waits_for_a_slow_shard_instead_of_dropping_messages() {
+    check_burst("PUBLISH busy", 50_000);
+}
+
+#[test]
+fn a_burst_of_small_scripts_waits_too_although_their_client_had_published_nothing() {
+    check_burst("EVAL return(redis.call('PUBLISH','busy',ARGV[1])) 0", 3000);
+}
+
+/// The message is the last argument of `command`.
+fn check_burst(command: &str, len: usize) {
     let mut shards = Shards::start_with(1, 3, "--memory-limit 128mb");
     shards.add(1);
     let mut subscriber = shards.shards[1].client(0);
     subscriber.call("SUBSCRIBE quiet");
     let follower = shards.shards[0].followers()[0];
-    let [mut publisher, mut other] = [0; 2].map(|_| shards.shards[0].client(follower));
+    let [mut publisher, mut other, mut counter] = [0; 3].map(|_| shards.shards[0].client(follower));
+    let count = format!("EVAL return(redis.call('INCR',KEYS[1])) 1 {}", shards.key_in(0));
+    assert_eq!([publisher.call(&count), counter.call(&count)], [1.into(), 2.into()]);
     other.call("PUBLISH quiet first");
     assert_eq!(next(&mut subscriber), "first");
     shards.shards[1].nodes[0].pause();
     std::thread::scope(|scope| {
         // That is several times the backlog.
-        let burst = scope.spawn(|| {
-            publisher.pipeline(&vec![format!("PUBLISH busy {}", "x".repeat(50_000)); 400]).unwrap()
-        });
+        let commands = vec![format!("{command} {}", "x".repeat(len)); 20_000_000 / len];
+        let burst = scope.spawn(move || publisher.pipeline(&commands).unwrap());
         wait::rest(Duration::from_secs(1));
-        assert!(!burst.is_finished());
+        assert_eq!(counter.call(&count), 3.into());
         assert!(!matches!(other.call(&format!("SET {} v", shards.key_in(0))), Value::Error(_)));
+        assert!(!burst.is_finished());
         shards.shards[1].nodes[0].resume();
     });
     other.call("PUBLISH quiet last");

@@ -3,13 +3,15 @@
 //! messages.
 //!
 //! Publishers wait while half of the backlog is unconfirmed. Their requests in flight, on all nodes
-//! of the shard together, may take another quarter.
+//! of the shard together, may take another quarter. Most scripts publish nothing, so the small ones
+//! of a client that is not known to publish wait only while the whole backlog is unconfirmed.
 //!
 //! Pacing the whole log instead would deadlock two shards that publish to each other.
 
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::engine::command::{CommandSpec, Forward, spec};
+use crate::node::memory::rule::SMALL_REPLY_BYTES;
 use crate::node::roles::net::client::Client;
 use crate::node::roles::net::client::verdict::{Request, Verdict};
 use crate::node::roles::net::client::waits::{Cause, Waits};
@@ -41,8 +43,17 @@ impl Publishers {
         env: &Env,
     ) -> Verdict {
         let notifies = env.shared.shards.bus.forwards_notifications.load(Relaxed);
+        let is_quiet = || {
+            let (bus, bytes_max) =
+                (&env.shared.shards.bus, env.shared.ledger.pools().shard_backlog());
+            !client.window.writes.may_feed()
+                && request.bytes + client.session.queued_bytes() <= SMALL_REPLY_BYTES
+                && !bus.backlog.is_backed_up(2 * bytes_max)
+        };
         let may_publish = |it: &CommandSpec| {
-            it.forward == Forward::Message || it.runs_script() || notifies && it.is_write()
+            it.forward == Forward::Message
+                || it.runs_script() && (notifies || !is_quiet())
+                || notifies && it.is_write()
         };
         let bytes = match &client.session.transaction {
             None if may_publish(request.spec) && request.spec.changes(request.argv) => {
