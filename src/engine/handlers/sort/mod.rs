@@ -1,7 +1,6 @@
 //! SORT: sorts the elements of a list, set or sorted set, by themselves or by the values of other
 //! keys.
 
-use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::ops::Range;
 
@@ -23,16 +22,19 @@ use crate::engine::command::{
 };
 use crate::engine::keyspace::Deadline;
 use crate::engine::types::list::{Builder, List};
+use crate::engine::types::set::Member;
 use crate::engine::types::value::{Value, ValueRef};
+use crate::level::Feature;
 use crate::numbers::Millis;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 
-type Bytes<'a> = Cow<'a, [u8]>;
-
 /// Working memory per element and per output item, excluding their bytes.
 const ELEMENT_BYTES: usize = 128;
 const OUTPUT_BYTES: usize = 40;
+
+/// At least this many elements are compared at a time, however few LIMIT selects.
+const SORTED_LEN_MIN: usize = 64;
 
 const UNDEFINED_ORDER: CommandError = CommandError::text(
     "ERR the source's order is unknown, because BY ... ALPHA gives several elements the same \
@@ -113,6 +115,10 @@ impl<'a> Options<'a> {
         Err(CommandError::Text(text.into()))
     }
 
+    fn sorts_by_text_weights(&self) -> bool {
+        self.as_text && self.by.is_some() && !self.keeps_order
+    }
+
     fn directed(&self, ordering: Ordering) -> Ordering {
         if self.descends { ordering.reverse() } else { ordering }
     }
@@ -160,32 +166,17 @@ fn copy(bytes: &[u8], room: &mut Room) -> Result<Vec<u8>> {
     room.take(bytes.len()).map(|()| bytes.to_vec())
 }
 
-/// The elements in their natural order, reversed if `descends`. Sets are unordered.
+/// The elements in their natural order. Sets are unordered.
 fn elements<'a>(
     value: ValueRef<'a>,
     clock_ms: Millis,
-    descends: bool,
-    room: &mut Room,
-) -> Result<Vec<Bytes<'a>>> {
-    room.take(value.element_count() * ELEMENT_BYTES)?;
-    let mut elements: Vec<_> = match value {
-        ValueRef::List(list) => list.iter().map(Cow::Borrowed).collect(),
-        ValueRef::Set(set) => {
-            return set
-                .at_time(clock_ms)
-                .iter()
-                .map(|member| copy(&member, room).map(Cow::Owned))
-                .collect();
-        }
-        ValueRef::SortedSet(sorted_set) => {
-            sorted_set.iter().map(|(member, _)| Cow::Borrowed(member)).collect()
-        }
+) -> Result<Box<dyn Iterator<Item = Member<'a>> + 'a>> {
+    Ok(match value {
+        ValueRef::List(list) => Box::new(list.iter().map(Member::Bytes)),
+        ValueRef::Set(set) => Box::new(set.at_time(clock_ms).iter()),
+        ValueRef::SortedSet(set) => Box::new(set.iter().map(|(member, _)| Member::Bytes(member))),
         _ => return Err(CommandError::WrongType),
-    };
-    if descends {
-        elements.reverse();
-    }
-    Ok(elements)
+    })
 }
 
 fn score(text: &[u8], context: &Context<'_>) -> Result<f64> {
@@ -206,57 +197,86 @@ fn as_by_strtod(text: &[u8]) -> &[u8] {
     &text[text.iter().position(|byte| !is_space(byte)).unwrap_or(text.len())..]
 }
 
-/// Sorts elements in place. The sort is stable for equal string weights.
-fn sort_elements(
+/// An element and what it is sorted by, which is either a score or a text.
+struct Weighed<'a> {
+    score: f64,
+    text: Option<Vec<u8>>,
+    element: Member<'a>,
+    position: usize,
+}
+
+impl Weighed<'_> {
+    /// Elements with equal text weights keep their order.
+    fn compare(&self, other: &Self, options: &Options<'_>) -> Ordering {
+        let by_weight = match options.sorts_by_text_weights() {
+            true => self.text.cmp(&other.text),
+            // Scores are never NaN, and -0 equals 0.
+            false => (self.score.partial_cmp(&other.score).unwrap_or(Ordering::Equal))
+                .then_with(|| self.element.cmp(&other.element)),
+        };
+        options.directed(by_weight).then(self.position.cmp(&other.position))
+    }
+}
+
+/// Sorts the elements, but holds at most `capacity`. If there are more, only the first half of that
+/// many is certain to be in the result.
+fn sort_elements<'a>(
     context: &Context<'_>,
-    elements: &mut Vec<Bytes<'_>>,
+    (elements, capacity): (impl Iterator<Item = Member<'a>>, usize),
     options: &Options<'_>,
     mut room: Room,
-) -> Result {
-    let pattern = options.by.unwrap_or(b"#");
+) -> Result<Vec<Member<'a>>> {
     // Any number of elements can refer to the same long weight, which the estimate cannot foresee.
     let spent_max = context.request.work.spent().saturating_add(context.work_left());
-    let mut weight = |element: &Bytes<'_>| {
-        let found = follow(context, pattern, element, &mut room)?;
-        context.request.work.add(2 * steps_of_bytes(found.as_ref().map_or(0, Vec::len)));
-        if context.request.work.spent() > spent_max { Err(TOO_MUCH_WORK) } else { Ok(found) }
-    };
-    let unsorted = std::mem::take(elements).into_iter();
-    if options.as_text {
-        let weighed = unsorted.map(|element| Ok((weight(&element)?, element)));
-        let mut weighed = weighed.collect::<Result<Vec<_>>>()?;
-        weighed.sort_by(|a, b| options.directed(a.0.cmp(&b.0)));
-        if context.request.is_imported && has_tie(&weighed, options) {
-            return Err(UNDEFINED_ORDER);
+    let is_exact = context.level.has(Feature::ExactCharges);
+    let order = |a: &Weighed<'_>, b: &Weighed<'_>| a.compare(b, options);
+    let mut all = Vec::with_capacity(capacity);
+    for (position, element) in elements.enumerate() {
+        if all.len() == capacity {
+            all.select_nth_unstable_by(capacity / 2, order);
+            let dropped = all.drain(capacity / 2..).filter_map(|it| it.text);
+            room.give_back(dropped.map(|text| text.len()).sum());
         }
-        elements.extend(weighed.into_iter().map(|(_, element)| element));
-        return Ok(());
+        let mut weighed = Weighed { score: 0.0, text: None, element, position };
+        if !options.keeps_order {
+            let found = options.by.map(|by| follow(context, by, &weighed.element, &mut room));
+            let found = found.transpose()?;
+            let weight = found.as_ref().map_or(Some(&*weighed.element), Option::as_deref);
+            let len = weight.map_or(0, <[u8]>::len);
+            if found.is_none() && !is_exact {
+                room.take(len)?;
+            }
+            context.request.work.add(2 * steps_of_bytes(len));
+            if context.request.work.spent() > spent_max {
+                return Err(TOO_MUCH_WORK);
+            }
+            if options.as_text {
+                weighed.text = found.flatten();
+            } else {
+                weighed.score = weight.map_or(Ok(0.0), |text| score(text, context))?;
+                room.give_back(if found.is_some() && is_exact { len } else { 0 });
+            }
+        }
+        all.push(weighed);
     }
-    let mut weighed = Vec::with_capacity(unsorted.len());
-    for element in unsorted {
-        let weight = weight(&element)?.map_or(Ok(0.0), |text| score(&text, context))?;
-        weighed.push((weight, element));
+    all.sort_unstable_by(order);
+    if context.request.is_imported && options.sorts_by_text_weights() && has_tie(&all, options) {
+        return Err(UNDEFINED_ORDER);
     }
-    // Scores are never NaN, and -0 equals 0.
-    let order = |a: &(f64, Bytes<'_>), b: &(f64, Bytes<'_>)| {
-        a.0.partial_cmp(&b.0).unwrap_or(Ordering::Equal).then_with(|| a.1.cmp(&b.1))
-    };
-    weighed.sort_by(|a, b| options.directed(order(a, b)));
-    elements.extend(weighed.into_iter().map(|(_, element)| element));
-    Ok(())
+    Ok(all.into_iter().map(|it| it.element).collect())
 }
 
 /// Whether the result depends on the order of elements with equal weights, which Redis leaves
 /// undefined.
-fn has_tie(sorted: &[(Option<Vec<u8>>, Bytes<'_>)], options: &Options<'_>) -> bool {
+fn has_tie(sorted: &[Weighed<'_>], options: &Options<'_>) -> bool {
     let Range { start, end } = limited(options.limit, sorted.len());
     let gets_weights =
         !options.gets.is_empty() && options.gets.iter().all(|get| Some(*get) == options.by);
     let mut run = 0..0;
-    sorted.chunk_by(|a, b| a.0 == b.0).any(|equal| {
+    sorted.chunk_by(|a, b| a.text == b.text).any(|equal| {
         run = run.end..run.end + equal.len();
         let is_selected = run.start.max(start) < run.end.min(end);
-        is_selected && !gets_weights && equal.iter().any(|(_, element)| *element != equal[0].1)
+        is_selected && !gets_weights && equal.iter().any(|it| *it.element != *equal[0].element)
     })
 }
 
@@ -268,31 +288,57 @@ fn limited(limit: Option<(i64, i64)>, len: usize) -> Range<usize> {
     start..start + count
 }
 
+/// The elements that LIMIT selects, in order. Its memory depends only on how far that reaches.
+fn select<'a>(
+    context: &Context<'_>,
+    (key, value): (&[u8], ValueRef<'a>),
+    options: &Options<'_>,
+    room: &mut Room,
+) -> Result<Vec<Member<'a>>> {
+    let (len, is_set) = (value.element_count(), matches!(value, ValueRef::Set(_)));
+    let (range, clock_ms) = (limited(options.limit, len), context.keyspace.clock_ms());
+    // With STORE, a set is always sorted, as text if sorting was disabled: it has no natural order,
+    // and the stored list needs one.
+    let sorts =
+        !options.keeps_order || is_set && options.store.is_some() || is_set_in_script(context, key);
+    let is_exact = context.level.has(Feature::ExactCharges);
+    let capacity = match sorts {
+        // A tie can extend beyond the range.
+        _ if !is_exact || context.request.is_imported => len,
+        true => (2 * range.end).max(SORTED_LEN_MIN).min(len),
+        false => range.len(),
+    };
+    room.take(capacity * ELEMENT_BYTES)?;
+    if is_set && !is_exact {
+        elements(value, clock_ms)?.try_for_each(|member| room.take(member.len()))?;
+    }
+    let all = elements(value, clock_ms)?;
+    if sorts {
+        let sorted = sort_elements(context, (all, capacity), options, *room)?;
+        return Ok(sorted.into_iter().take(range.end).skip(range.start).collect());
+    }
+    let reverses = options.descends && !is_set;
+    let start = if reverses { len - range.end } else { range.start };
+    let mut selected = Vec::with_capacity(range.len());
+    selected.extend(all.skip(start).take(range.len()));
+    if reverses {
+        selected.reverse();
+    }
+    Ok(selected)
+}
+
 /// The sorted elements or, with GET, the values that the patterns resolve to for each.
 fn sorted(context: &Context<'_>, key: &[u8], options: &Options<'_>) -> Result<Output> {
     if context.replicated.sharding.spreads(context.database) {
         options.check_slots(key)?;
     }
-    let (keyspace, database, room) = (&*context.keyspace, context.database, &mut context.room());
-    let value = keyspace.get(database, key);
-    let reverses = options.keeps_order && options.descends;
-    let mut elements = value.map_or_else(
-        || Ok(Vec::new()),
-        |value| elements(value, keyspace.clock_ms(), reverses, room),
-    )?;
-    // With STORE, a set is always sorted, as text if sorting was disabled: it has no natural order,
-    // and the stored list needs one.
-    let is_stored_set = matches!(value, Some(ValueRef::Set(_))) && options.store.is_some();
-    if !options.keeps_order {
-        sort_elements(context, &mut elements, options, *room)?;
-    } else if is_stored_set || is_set_in_script(context, key) {
-        elements.sort_by(|a, b| options.directed(a.cmp(b)));
-    }
-    let range = limited(options.limit, elements.len());
+    let Some(value) = context.keyspace.get(context.database, key) else { return Ok(Vec::new()) };
+    let room = &mut context.room();
+    let elements = select(context, (key, value), options, room)?;
     let gets = if options.gets.is_empty() { &[&b"#"[..]] } else { &options.gets[..] };
-    room.take((range.len() * gets.len()).saturating_mul(OUTPUT_BYTES))?;
-    let mut output = Vec::with_capacity(range.len() * gets.len());
-    for element in &elements[range] {
+    room.take((elements.len() * gets.len()).saturating_mul(OUTPUT_BYTES))?;
+    let mut output = Vec::with_capacity(elements.len() * gets.len());
+    for element in &elements {
         for pattern in gets {
             let found = follow(context, pattern, element, room)?;
             context.request.work.add(steps_of_bytes(found.as_ref().map_or(0, Vec::len)));

@@ -1,6 +1,7 @@
 use crate::engine::base::reply::Protocol;
 use crate::engine::handlers::import::tests::{following, unit};
-use crate::engine::testing::{check, check_all, check3, engine, run_line};
+use crate::engine::testing::{check, check_all, check3, engine, flat, run_line};
+use crate::level::Level;
 
 /// An array reply with the words of a line as bulk strings, and a null for `nil`.
 fn array(args: &str) -> String {
@@ -171,4 +172,27 @@ fn scripts_get_sets_in_order_despite_nosort() {
     check(&mut engine, &eval("SORT_RO s BY nosort DESC LIMIT 1 2"), &array("a 9"));
     check(&mut engine, &eval("SORT l BY nosort"), &array("c a b"));
     check(&mut engine, "SORT s BY nosort", &array("c 9 a 10"));
+}
+
+#[test]
+fn a_limit_selects_a_part_of_the_whole_result_at_either_level() {
+    let numbers = Vec::from_iter((0..1000).map(|it| (it * 7919 % 613).to_string())).join(" ");
+    let weights = Vec::from_iter((0..500).map(|it| format!("w{it} {}", it % 7))).join(" ");
+    let fill =
+        [format!("RPUSH l {numbers}"), format!("SADD s {numbers}"), format!("MSET {weights}")];
+    let mut engine = engine_with(&fill.each_ref().map(String::as_str));
+    let orders = ["", "ALPHA", "BY w*", "BY w* ALPHA", "BY nosort"];
+    for (key, order) in ["l", "s"].into_iter().flat_map(|key| orders.map(|order| (key, order))) {
+        for direction in ["ASC", "DESC"] {
+            let line = format!("SORT {key} {order} {direction}");
+            engine.set_level(Level::LOWEST);
+            let whole = flat(&mut engine, &line);
+            engine.set_level(Level::HIGHEST);
+            for (start, count) in [(0, 1), (0, 32), (5, 100), (290, 20), (600, 50), (0, 2000)] {
+                let part = Vec::from_iter(whole.split(' ').skip(start).take(count)).join(" ");
+                let line = format!("{line} LIMIT {start} {count}");
+                assert_eq!(flat(&mut engine, &line), part, "{line}");
+            }
+        }
+    }
 }

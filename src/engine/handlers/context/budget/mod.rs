@@ -98,6 +98,11 @@ impl Room {
         })
     }
 
+    /// Undoes [`Self::take`] for memory that has been freed.
+    pub(crate) fn give_back(&mut self, bytes: usize) {
+        self.0 = self.0.saturating_add(bytes);
+    }
+
     /// Collects a data-dependent number of items, and fails if they do not fit.
     pub(crate) fn collect<T>(self, items: impl Iterator<Item = T>) -> Result<Vec<T>, CommandError> {
         let count_max = self.0 / 2 / size_of::<T>();

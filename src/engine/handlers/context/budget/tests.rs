@@ -14,6 +14,7 @@ use crate::engine::testing::{
     advance, apply, check, check_all, engine, exec, flat, run_batch, run_line, run_words,
     transaction, walked, words,
 };
+use crate::level::Level;
 use crate::numbers::MemberId;
 
 const OK: &str = "+OK\r\n";
@@ -47,6 +48,27 @@ fn eval(engine: &mut Engine, script: &str) -> String {
 fn keys(engine: &Engine) -> (u128, usize) {
     assert_eq!(engine.keyspace.memory(), engine.keyspace.recount_memory());
     (engine.keyspace.digest_of_values(), engine.keyspace.memory())
+}
+
+#[test]
+fn sort_pays_only_for_the_elements_that_its_limit_reaches() {
+    let mut engine = engine();
+    let fill = "for i = 1, 150000 do redis.call('RPUSH', 'l', i) end
+        for i = 1, 300 do redis.call('RPUSH', 'ones', 1) end
+        redis.call('SET', 'w1', ('0'):rep(1e5))";
+    assert_eq!(eval(&mut engine, fill), "$-1\r\n");
+    report(&mut engine, 1, 64, false);
+    for (line, expected) in [
+        ("SORT l DESC LIMIT 1 2", "149999 149998"),
+        ("SORT l ALPHA LIMIT 0 2", "1 10"),
+        ("SORT l BY nosort LIMIT 149999 5", "150000"),
+        ("SORT ones BY w* ALPHA LIMIT 0 1", "1"),
+    ] {
+        assert_eq!(flat(&mut engine, line), expected);
+        engine.set_level(Level::LOWEST);
+        check(&mut engine, line, &error(&CommandError::OverBudget));
+        engine.set_level(Level::HIGHEST);
+    }
 }
 
 #[test]

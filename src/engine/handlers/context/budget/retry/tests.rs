@@ -235,7 +235,7 @@ fn a_read_outside_the_log_may_use_half_of_the_free_memory() {
     let mut engine = full(&script(&format!("for i = 1, {len} do {push} end")));
     let fits = [false, true].map(|is_local| {
         engine.keyspace.set_local_reads(is_local);
-        !run(&mut engine, "SORT_RO list ALPHA LIMIT 0 1").starts_with("-OOM")
+        !run(&mut engine, "SORT_RO list ALPHA").starts_with("-OOM")
     });
     assert_eq!(fits, [false, true]);
 }
