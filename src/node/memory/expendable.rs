@@ -41,8 +41,8 @@ pub(crate) enum Bound {
     Pool(Pool),
     /// This size of the process.
     Process(u64),
-    /// The same for a caller that fails otherwise, so purges have no rate limit, and all receipts
-    /// give way.
+    /// The same for a caller that fails otherwise, so purges have no rate limit, and receipts
+    /// give up their share of the pool too.
     Hard(u64),
     /// A hard bound at the most that is safe.
     Limit,
@@ -68,8 +68,10 @@ impl Ledger {
         }
         if matches!(bound, Bound::Hard(_)) && !fits() {
             gauge::purge_and_measure();
+            let excess = self.in_use().saturating_add(bytes as u64).saturating_sub(threshold);
+            let kept_min = self.pools().receipts();
             self.receipts
-                .free(self.in_use().saturating_add(bytes as u64).saturating_sub(threshold));
+                .shrink(|held| held.checked_sub(excess as usize).filter(|it| *it >= kept_min));
         }
         fits()
     }
@@ -118,6 +120,6 @@ impl Ledger {
     }
 }
 
-fn holds_after_purge(condition: impl Fn() -> bool) -> bool {
+pub(super) fn holds_after_purge(condition: impl Fn() -> bool) -> bool {
     condition() || gauge::purge() && condition()
 }

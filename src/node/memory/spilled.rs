@@ -2,11 +2,14 @@
 //!
 //! They matter only if a node fails before its replies have arrived, so they are
 //! [expendable](super::expendable). They are here so that any thread can free them even in the
-//! middle of an entry. The oldest go first, since those are the most likely to have arrived.
+//! middle of an entry. The largest go first, so that one client's huge replies cannot displace the
+//! jobs of all others. Among those of similar size, the oldest are the most likely to have arrived.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use super::expendable::holds_after_purge;
 use super::{Charge, Expendable, Ledger, gauge};
 use crate::base::shared_bytes::SharedBytes;
 use crate::engine::state::sessions::receipts::Spilled;
@@ -17,19 +20,26 @@ const ENTRY_BYTES: usize = 128;
 pub(crate) struct SpilledReceipts(Mutex<Store>);
 
 struct Store {
-    by_number: BTreeMap<u64, SharedBytes>,
+    by_rank: BTreeMap<Rank, SharedBytes>,
     last_number: u64,
     charge: Charge,
 }
 
+/// The lowest is freed first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    size_class: Reverse<u32>,
+    number: u64,
+}
+
 struct Handle {
     ledger: Arc<Ledger>,
-    number: u64,
+    rank: Rank,
 }
 
 impl SpilledReceipts {
     pub(super) fn new(charge: Charge) -> Self {
-        Self(Mutex::new(Store { by_number: BTreeMap::new(), last_number: 0, charge }))
+        Self(Mutex::new(Store { by_rank: BTreeMap::new(), last_number: 0, charge }))
     }
 
     fn lock(&self) -> MutexGuard<'_, Store> {
@@ -38,22 +48,20 @@ impl SpilledReceipts {
 
     /// Frees those that are in the way of `bytes` more.
     pub(crate) fn give_way(&self, ledger: &Ledger, bytes: usize) {
-        let Ok(mut store) = self.0.try_lock() else { return };
-        let held = store.charge.bytes();
-        if held > 0 && ledger.must_free(Expendable::Receipts, held, bytes) {
+        self.shrink(|held| {
             // Some more, so that the purges are rare.
-            store.shrink_to(ledger.kept_below(Expendable::Receipts, held, bytes) / 16 * 15);
-            gauge::purge_and_measure();
-        }
+            let kept = || ledger.kept_below(Expendable::Receipts, held, bytes) / 16 * 15;
+            ledger.must_free(Expendable::Receipts, held, bytes).then(kept)
+        });
     }
 
-    /// Frees `bytes`, unless it does not have that much.
-    pub(super) fn free(&self, bytes: u64) {
+    /// Shrinks them to what `kept` returns for their current size, if that is less.
+    pub(super) fn shrink(&self, kept: impl FnOnce(usize) -> Option<usize>) {
         if let Ok(mut store) = self.0.try_lock()
-            && let Some(kept) = store.charge.bytes().checked_sub(bytes as usize)
-            && bytes > 0
+            && let held @ 1.. = store.charge.bytes()
+            && let Some(kept) = kept(held).filter(|kept| *kept < held)
         {
-            store.shrink_to(kept);
+            store.shrink_to(kept, |_| true);
             gauge::purge_and_measure();
         }
     }
@@ -69,31 +77,35 @@ impl Ledger {
         let bytes = ENTRY_BYTES + len;
         self.free_unplanned(bytes);
         let mut store = self.receipts.lock();
+        store.last_number += 1;
+        let rank = Rank { size_class: Reverse(bytes.ilog2()), number: store.last_number };
         let held = store.charge.bytes();
         let room = || self.kept_below(Expendable::Receipts, held, 0).checked_sub(bytes);
-        if room() < Some(held) {
-            gauge::purge();
+        if !holds_after_purge(|| room() >= Some(held)) && !store.shrink_to(room()?, |it| it < rank)
+        {
+            return None;
         }
-        store.shrink_to(room()?);
-        let Store { by_number, last_number, charge } = &mut *store;
-        *last_number += 1;
-        by_number.insert(*last_number, build().into());
+        let Store { by_rank, charge, .. } = &mut *store;
+        by_rank.insert(rank, build().into());
         charge.set(charge.bytes() + bytes);
-        Some(Box::new(Handle { ledger: Arc::clone(self), number: *last_number }))
+        Some(Box::new(Handle { ledger: Arc::clone(self), rank }))
     }
 }
 
 impl Store {
-    fn shrink_to(&mut self, bytes: usize) {
-        while self.charge.bytes() > bytes
-            && let Some((&oldest, _)) = self.by_number.first_key_value()
-        {
-            self.remove(oldest);
+    /// Returns whether enough of them may go.
+    fn shrink_to(&mut self, bytes: usize, may_go: impl Fn(Rank) -> bool) -> bool {
+        while self.charge.bytes() > bytes {
+            match self.by_rank.first_key_value() {
+                Some((&rank, _)) if may_go(rank) => self.remove(rank),
+                _ => return false,
+            }
         }
+        true
     }
 
-    fn remove(&mut self, number: u64) {
-        if let Some(records) = self.by_number.remove(&number) {
+    fn remove(&mut self, rank: Rank) {
+        if let Some(records) = self.by_rank.remove(&rank) {
             self.charge.set(self.charge.bytes() - ENTRY_BYTES - records.len());
         }
     }
@@ -101,46 +113,80 @@ impl Store {
 
 impl Spilled for Handle {
     fn get(&self) -> Option<SharedBytes> {
-        self.ledger.receipts.lock().by_number.get(&self.number).cloned()
+        self.ledger.receipts.lock().by_rank.get(&self.rank).cloned()
     }
 }
 
 impl Drop for Handle {
     fn drop(&mut self) {
-        self.ledger.receipts.lock().remove(self.number);
+        self.ledger.receipts.lock().remove(self.rank);
     }
 }
 
-#[test]
-fn receipts_take_free_memory_and_the_oldest_give_it_back() {
-    use std::sync::LazyLock;
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, LazyLock};
 
-    use super::Bound;
+    use super::Ledger;
     use crate::engine::base::pools::Pool;
+    use crate::node::memory::Bound;
 
     const MIB: usize = 1 << 20;
-    static LEDGER: LazyLock<Arc<Ledger>> = LazyLock::new(|| {
-        Ledger::with_gauge(256 << 20, || Pool::ALL.iter().map(|it| LEDGER.used(*it) as u64).sum())
-    });
-    let spill = |len| LEDGER.spill(len, &mut || vec![0; len]);
-    let mut data = LEDGER.charge(Pool::State);
-    data.set(100 * MIB);
-    let all = [(); 12].map(|()| spill(10 * MIB).unwrap());
-    let first_kept = || all.iter().take_while(|it| it.get().is_none()).count();
-    assert_eq!(first_kept(), 2);
-    // Neither an oversized one nor a request that fits displaces any.
-    assert!(spill(120 * MIB).is_none() && LEDGER.make_room(20 * MIB, Bound::Limit));
-    assert_eq!(first_kept(), 2);
-    assert!(LEDGER.make_room(50 * MIB, Bound::Limit));
-    assert_eq!(first_kept(), 7);
-    // They keep their share of the pool, except from a request that would fit without them.
-    data.set(200 * MIB);
-    LEDGER.receipts.give_way(&LEDGER, 0);
-    assert!(!LEDGER.make_room(50 * MIB, Bound::Limit));
-    assert_eq!(first_kept(), 11);
-    assert!(LEDGER.make_room(40 * MIB, Bound::Limit));
-    assert_eq!(first_kept(), 12);
-    data.set(240 * MIB);
-    drop(spill(MIB).unwrap());
-    assert_eq!(LEDGER.used(Pool::Replication), 0);
+
+    fn charged(ledger: &Ledger) -> u64 {
+        Pool::ALL.iter().map(|it| ledger.used(*it) as u64).sum()
+    }
+
+    #[test]
+    fn receipts_take_free_memory_and_the_oldest_give_it_back() {
+        static LEDGER: LazyLock<Arc<Ledger>> =
+            LazyLock::new(|| Ledger::with_gauge(256 << 20, || charged(&LEDGER)));
+        let spill = |len| LEDGER.spill(len, &mut || vec![0; len]);
+        let mut data = LEDGER.charge(Pool::State);
+        data.set(100 * MIB);
+        let all = [(); 12].map(|()| spill(10 * MIB).unwrap());
+        let first_kept = || all.iter().take_while(|it| it.get().is_none()).count();
+        assert_eq!(first_kept(), 2);
+        // Neither an oversized one nor a request that fits displaces any.
+        assert!(spill(120 * MIB).is_none() && LEDGER.make_room(20 * MIB, Bound::Limit));
+        assert_eq!(first_kept(), 2);
+        assert!(LEDGER.make_room(50 * MIB, Bound::Limit));
+        assert_eq!(first_kept(), 7);
+        // They keep their share of the pool, except from a request that would fit without them.
+        data.set(200 * MIB);
+        LEDGER.receipts.give_way(&LEDGER, 0);
+        assert!(!LEDGER.make_room(50 * MIB, Bound::Limit));
+        assert_eq!(first_kept(), 11);
+        assert!(LEDGER.make_room(40 * MIB, Bound::Limit));
+        assert_eq!(first_kept(), 12);
+        data.set(240 * MIB);
+        drop(spill(MIB).unwrap());
+        assert_eq!(LEDGER.used(Pool::Replication), 0);
+    }
+
+    #[test]
+    fn receipts_of_megabytes_displace_only_each_other() {
+        static LEDGER: LazyLock<Arc<Ledger>> =
+            LazyLock::new(|| Ledger::with_gauge(256 << 20, || charged(&LEDGER)));
+        let spill = |len| LEDGER.spill(len, &mut || vec![0; len]);
+        let mut data = LEDGER.charge(Pool::State);
+        data.set(180 * MIB);
+        let job = spill(100_000).unwrap();
+        let large = [(); 20].map(|()| spill(4 * MIB).unwrap());
+        assert_eq!([&job, &large[0], &large[19]].map(|it| it.get().is_some()), [true, false, true]);
+        // Once only small ones are left, a large one is not kept.
+        let jobs = [(); 600].map(|()| spill(100_000).unwrap());
+        let kept = || jobs.iter().filter(|it| it.get().is_some()).count();
+        let before = kept();
+        assert!(large[19].get().is_none() && spill(4 * MIB).is_none() && kept() == before);
+    }
+
+    #[test]
+    fn no_request_takes_the_last_receipts() {
+        static LEDGER: LazyLock<Arc<Ledger>> =
+            LazyLock::new(|| Ledger::with_gauge(256 << 20, || charged(&LEDGER)));
+        let job = LEDGER.spill(MIB, &mut || vec![0; MIB]).unwrap();
+        let free = LEDGER.pools().disconnect_above() as usize;
+        assert!(!LEDGER.make_room(free - MIB / 2, Bound::Limit) && job.get().is_some());
+    }
 }
