@@ -69,35 +69,43 @@ fn only_the_subscribers_that_have_missed_messages_are_disconnected() {
 
 #[test]
 fn a_burst_on_a_follower_waits_for_a_slow_shard_instead_of_dropping_messages() {
-    check_burst("PUBLISH busy", 50_000);
+    check_burst("PUBLISH busy", 50_000, 1);
 }
 
 #[test]
-fn a_burst_of_small_scripts_waits_too_although_their_client_had_published_nothing() {
-    check_burst("EVAL return(redis.call('PUBLISH','busy',ARGV[1])) 0", 3000);
+fn a_burst_of_small_scripts_waits_too_although_their_clients_had_published_nothing() {
+    for clients in [1, 100] {
+        check_burst("EVAL return(redis.call('PUBLISH','busy',ARGV[1])) 0", 3000, clients);
+    }
 }
 
 /// The message is the last argument of `command`.
-fn check_burst(command: &str, len: usize) {
+fn check_burst(command: &str, len: usize, clients: usize) {
     let mut shards = Shards::start_with(1, 3, "--memory-limit 128mb");
     shards.add(1);
     let mut subscriber = shards.shards[1].client(0);
     subscriber.call("SUBSCRIBE quiet");
     let follower = shards.shards[0].followers()[0];
-    let [mut publisher, mut other, mut counter] = [0; 3].map(|_| shards.shards[0].client(follower));
+    let [mut other, mut counter] = [0; 2].map(|_| shards.shards[0].client(follower));
+    let mut publishers = Vec::from_iter((0..clients).map(|_| shards.shards[0].client(follower)));
     let count = format!("EVAL return(redis.call('INCR',KEYS[1])) 1 {}", shards.key_in(0));
-    assert_eq!([publisher.call(&count), counter.call(&count)], [1.into(), 2.into()]);
+    // After a series of small replies, no memory is reserved for a client's next one.
+    for client in publishers.iter_mut().chain([&mut counter]) {
+        (0..20).for_each(|_| assert!(matches!(client.call(&count), Value::Integer(_))));
+    }
     other.call("PUBLISH quiet first");
     assert_eq!(next(&mut subscriber), "first");
     shards.shards[1].nodes[0].pause();
+    // That is several times the backlog.
+    let commands = &vec![format!("{command} {}", "x".repeat(len)); 20_000_000 / len / clients];
     std::thread::scope(|scope| {
-        // That is several times the backlog.
-        let commands = vec![format!("{command} {}", "x".repeat(len)); 20_000_000 / len];
-        let burst = scope.spawn(move || publisher.pipeline(&commands).unwrap());
+        let start = |mut it: Client| scope.spawn(move || it.pipeline(commands).unwrap());
+        let bursts = Vec::from_iter(publishers.into_iter().map(start));
         wait::rest(Duration::from_secs(1));
-        assert_eq!(counter.call(&count), 3.into());
+        // A crowd can fill the whole backlog, which holds all scripts.
+        assert!(clients > 1 || counter.call(&count) == 41.into());
         assert!(!matches!(other.call(&format!("SET {} v", shards.key_in(0))), Value::Error(_)));
-        assert!(!burst.is_finished());
+        assert!(!bursts.iter().all(|it| it.is_finished()));
         shards.shards[1].nodes[0].resume();
     });
     other.call("PUBLISH quiet last");

@@ -4,7 +4,8 @@
 //!
 //! Publishers wait while half of the backlog is unconfirmed. Their requests in flight, on all nodes
 //! of the shard together, may take another quarter. Most scripts publish nothing, so the small ones
-//! of a client that is not known to publish wait only while the whole backlog is unconfirmed.
+//! of a client that is not known to publish wait only if the writes in flight could fill the rest
+//! of the backlog.
 //!
 //! Pacing the whole log instead would deadlock two shards that publish to each other.
 
@@ -44,11 +45,11 @@ impl Publishers {
     ) -> Verdict {
         let notifies = env.shared.shards.bus.forwards_notifications.load(Relaxed);
         let is_quiet = || {
-            let (bus, bytes_max) =
-                (&env.shared.shards.bus, env.shared.ledger.pools().shard_backlog());
+            let in_flight = publishing_roles(env) * pass.unanswered_write_bytes() as usize;
+            let left = env.shared.ledger.pools().shard_backlog().checked_sub(in_flight);
             !client.window.writes.may_feed()
                 && request.bytes + client.session.queued_bytes() <= SMALL_REPLY_BYTES
-                && !bus.backlog.is_backed_up(2 * bytes_max)
+                && left.is_some_and(|left| !env.shared.shards.bus.backlog.is_backed_up(2 * left))
         };
         let may_publish = |it: &CommandSpec| {
             it.forward == Forward::Message
@@ -81,8 +82,7 @@ impl Publishers {
         if unanswered == 0 || pass.written_bytes() - unanswered > self.last_at {
             self.in_flight_bytes = 0;
         }
-        let roles = shared.shards.bus.publishing_nodes.load(Relaxed) * env.mailboxes.nets.len();
-        let bytes_max = shared.ledger.pools().shard_backlog();
+        let (roles, bytes_max) = (publishing_roles(env), shared.ledger.pools().shard_backlog());
         4 * roles * self.in_flight_bytes <= bytes_max
             && !shared.shards.bus.backlog.is_backed_up(bytes_max)
             || roles == 0
@@ -90,4 +90,9 @@ impl Publishers {
             || !env.is_serving()
             || shared.jobs.long_script.is_busy()
     }
+}
+
+/// The number of net roles in the shard, or 0 if there is no other shard.
+fn publishing_roles(env: &Env) -> usize {
+    env.shared.shards.bus.publishing_nodes.load(Relaxed) * env.mailboxes.nets.len()
 }
