@@ -197,25 +197,16 @@ fn as_by_strtod(text: &[u8]) -> &[u8] {
     &text[text.iter().position(|byte| !is_space(byte)).unwrap_or(text.len())..]
 }
 
-/// An element and what it is sorted by, which is either a score or a text.
-struct Weighed<'a> {
-    score: f64,
-    text: Option<Vec<u8>>,
+/// An element and what it is sorted by. It is generic, since a small one sorts much faster.
+struct Weighed<'a, W> {
+    weight: W,
     element: Member<'a>,
-    position: usize,
 }
 
-impl Weighed<'_> {
-    /// Elements with equal text weights keep their order.
-    fn compare(&self, other: &Self, options: &Options<'_>) -> Ordering {
-        let by_weight = match options.sorts_by_text_weights() {
-            true => self.text.cmp(&other.text),
-            // Scores are never NaN, and -0 equals 0.
-            false => (self.score.partial_cmp(&other.score).unwrap_or(Ordering::Equal))
-                .then_with(|| self.element.cmp(&other.element)),
-        };
-        options.directed(by_weight).then(self.position.cmp(&other.position))
-    }
+/// The weight for BY with ALPHA. Elements with equal texts keep their order.
+struct TextWeight {
+    text: Option<Vec<u8>>,
+    position: usize,
 }
 
 /// Sorts the elements, but holds at most `capacity`. If there are more, only the first half of that
@@ -224,56 +215,82 @@ fn sort_elements<'a>(
     context: &Context<'_>,
     (elements, capacity): (impl Iterator<Item = Member<'a>>, usize),
     options: &Options<'_>,
-    mut room: Room,
+    room: Room,
 ) -> Result<Vec<Member<'a>>> {
     // Any number of elements can refer to the same long weight, which the estimate cannot foresee.
     let spent_max = context.request.work.spent().saturating_add(context.work_left());
     let is_exact = context.level.has(Feature::ExactCharges);
-    let order = |a: &Weighed<'_>, b: &Weighed<'_>| a.compare(b, options);
+    let look_up = |element: &[u8], room: &mut Room| {
+        let found = options.by.map(|by| follow(context, by, element, room)).transpose()?;
+        let len = found.as_ref().map_or(element.len(), |it| it.as_ref().map_or(0, Vec::len));
+        if found.is_none() && !is_exact {
+            room.take(len)?;
+        }
+        context.request.work.add(2 * steps_of_bytes(len));
+        if context.request.work.spent() > spent_max { Err(TOO_MUCH_WORK) } else { Ok(found) }
+    };
+    if options.sorts_by_text_weights() {
+        let weigh = |element: &[u8], position, room: &mut Room| {
+            Ok(TextWeight { text: look_up(element, room)?.flatten(), position })
+        };
+        let held_bytes = |it: &TextWeight| it.text.as_ref().map_or(0, Vec::len);
+        let all = lightest(elements, (capacity, room), weigh, held_bytes, |a, b| {
+            let (a, b) = (&a.weight, &b.weight);
+            options.directed(a.text.cmp(&b.text)).then(a.position.cmp(&b.position))
+        })?;
+        if context.request.is_imported && has_tie(&all, options) {
+            return Err(UNDEFINED_ORDER);
+        }
+        return Ok(all.into_iter().map(|it| it.element).collect());
+    }
+    let weigh = |element: &[u8], _, room: &mut Room| match options.keeps_order {
+        true => Ok(0.0),
+        false => match look_up(element, room)? {
+            None if !options.as_text => score(element, context),
+            Some(Some(text)) => {
+                room.give_back(if is_exact { text.len() } else { 0 });
+                score(&text, context)
+            }
+            None | Some(None) => Ok(0.0),
+        },
+    };
+    let order = |a: &Weighed<'_, f64>, b: &Weighed<'_, f64>| {
+        // Scores are never NaN, and -0 equals 0.
+        let by_score = a.weight.partial_cmp(&b.weight).unwrap_or(Ordering::Equal);
+        options.directed(by_score.then_with(|| a.element.cmp(&b.element)))
+    };
+    let all = lightest(elements, (capacity, room), weigh, |_| 0, order)?;
+    Ok(all.into_iter().map(|it| it.element).collect())
+}
+
+/// Weighs and sorts the elements, and drops the heavier half whenever it holds `capacity`.
+fn lightest<'a, W>(
+    elements: impl Iterator<Item = Member<'a>>,
+    (capacity, mut room): (usize, Room),
+    weigh: impl Fn(&[u8], usize, &mut Room) -> Result<W>,
+    held_bytes: impl Fn(&W) -> usize,
+    order: impl Fn(&Weighed<'a, W>, &Weighed<'a, W>) -> Ordering,
+) -> Result<Vec<Weighed<'a, W>>> {
     let mut all = Vec::with_capacity(capacity);
     for (position, element) in elements.enumerate() {
         if all.len() == capacity {
-            all.select_nth_unstable_by(capacity / 2, order);
-            let dropped = all.drain(capacity / 2..).filter_map(|it| it.text);
-            room.give_back(dropped.map(|text| text.len()).sum());
+            all.select_nth_unstable_by(capacity / 2, &order);
+            room.give_back(all.drain(capacity / 2..).map(|it| held_bytes(&it.weight)).sum());
         }
-        let mut weighed = Weighed { score: 0.0, text: None, element, position };
-        if !options.keeps_order {
-            let found = options.by.map(|by| follow(context, by, &weighed.element, &mut room));
-            let found = found.transpose()?;
-            let weight = found.as_ref().map_or(Some(&*weighed.element), Option::as_deref);
-            let len = weight.map_or(0, <[u8]>::len);
-            if found.is_none() && !is_exact {
-                room.take(len)?;
-            }
-            context.request.work.add(2 * steps_of_bytes(len));
-            if context.request.work.spent() > spent_max {
-                return Err(TOO_MUCH_WORK);
-            }
-            if options.as_text {
-                weighed.text = found.flatten();
-            } else {
-                weighed.score = weight.map_or(Ok(0.0), |text| score(text, context))?;
-                room.give_back(if found.is_some() && is_exact { len } else { 0 });
-            }
-        }
-        all.push(weighed);
+        all.push(Weighed { weight: weigh(&element, position, &mut room)?, element });
     }
-    all.sort_unstable_by(order);
-    if context.request.is_imported && options.sorts_by_text_weights() && has_tie(&all, options) {
-        return Err(UNDEFINED_ORDER);
-    }
-    Ok(all.into_iter().map(|it| it.element).collect())
+    all.sort_unstable_by(&order);
+    Ok(all)
 }
 
 /// Whether the result depends on the order of elements with equal weights, which Redis leaves
 /// undefined.
-fn has_tie(sorted: &[Weighed<'_>], options: &Options<'_>) -> bool {
+fn has_tie(sorted: &[Weighed<'_, TextWeight>], options: &Options<'_>) -> bool {
     let Range { start, end } = limited(options.limit, sorted.len());
     let gets_weights =
         !options.gets.is_empty() && options.gets.iter().all(|get| Some(*get) == options.by);
     let mut run = 0..0;
-    sorted.chunk_by(|a, b| a.text == b.text).any(|equal| {
+    sorted.chunk_by(|a, b| a.weight.text == b.weight.text).any(|equal| {
         run = run.end..run.end + equal.len();
         let is_selected = run.start.max(start) < run.end.min(end);
         is_selected && !gets_weights && equal.iter().any(|it| *it.element != *equal[0].element)
