@@ -37,6 +37,7 @@ const PING: u8 = 5;
 const GO_AWAY: u8 = 6;
 
 /// A [`CREDIT`] of no bytes has one of these as its backlog.
+const WANTED: usize = 0;
 const URGENT: usize = 1;
 const NOT_URGENT: usize = 2;
 
@@ -65,6 +66,8 @@ pub(crate) enum ChannelEvent<'a> {
     Closed(Connection),
     /// Whether the other side will resume its paused channels only after this one's output.
     Urgent(Connection, bool),
+    /// The other side has paused this channel, but is going to take its output.
+    Wanted(Connection),
     /// The other side wants no new channels on this link.
     GoAway,
     Ping,
@@ -156,8 +159,16 @@ impl Multiplexer {
 
     /// Causes [`ChannelEvent::Urgent`] on the other side.
     pub(crate) fn set_urgent(&mut self, ring: &mut Ring, connection: Connection, is_urgent: bool) {
+        self.signal(ring, connection, if is_urgent { URGENT } else { NOT_URGENT });
+    }
+
+    /// Causes [`ChannelEvent::Wanted`] on the other side.
+    pub(crate) fn want(&mut self, ring: &mut Ring, connection: Connection) {
+        self.signal(ring, connection, WANTED);
+    }
+
+    fn signal(&mut self, ring: &mut Ring, connection: Connection, backlog: usize) {
         if let Some(&Channel { link, header, .. }) = self.channels.get(&connection) {
-            let backlog = if is_urgent { URGENT } else { NOT_URGENT };
             self.send(ring, link, Header { kind: CREDIT, backlog, ..header });
         }
     }
@@ -272,8 +283,11 @@ impl Multiplexer {
                     self.lent -= channel.on_data(header);
                     ring.flush(connection);
                 }
-                (CREDIT, Some(_)) if header.backlog > 0 => {
-                    return Some(ChannelEvent::Urgent(connection, header.backlog == URGENT));
+                (CREDIT, Some(_)) if header.bytes == 0 => {
+                    return Some(match header.backlog {
+                        WANTED => ChannelEvent::Wanted(connection),
+                        signal => ChannelEvent::Urgent(connection, signal == URGENT),
+                    });
                 }
                 (CREDIT, Some(channel)) => {
                     channel.credit = channel.credit.saturating_add(header.bytes);

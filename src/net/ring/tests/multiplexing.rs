@@ -43,6 +43,7 @@ impl Looped {
                         ChannelEvent::Received(it, new) => input.entry(it).or_default().extend(new),
                         ChannelEvent::Ended(it) => input.entry(it).or_default().push(b'$'),
                         ChannelEvent::Closed(it) => input.entry(it).or_default().push(b'!'),
+                        ChannelEvent::Wanted(it) => input.entry(it).or_default().push(b'?'),
                         ChannelEvent::GoAway | ChannelEvent::Ping | ChannelEvent::Urgent(..) => {
                             panic!("nobody has sent that")
                         }
@@ -64,7 +65,9 @@ fn a_paused_channel_takes_only_its_window_and_delays_no_other() {
     looped.write(fast, &bytes);
     let with_loans = looped.settle(usize::MAX);
     assert!(looped.input[&open] == bytes);
-    assert_eq!(looped.input[&paused].len(), 16 << 10);
+    looped.multiplexer.want(&mut looped.ring, paused);
+    looped.settle(usize::MAX);
+    assert_eq!((looped.input[&paused].len(), &looped.input[&slow][..]), (16 << 10, &b"?"[..]));
     looped.ring.resume(paused);
     assert!(looped.settle(0) > 4 * with_loans);
     assert!(looped.input[&paused] == bytes);

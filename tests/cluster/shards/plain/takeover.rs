@@ -4,6 +4,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::{slice, thread};
 
+use rustix::process::Signal;
 use support::client::{Client, Value, encode, encode_line};
 use support::cluster::check_digests;
 use support::permit;
@@ -243,6 +244,45 @@ fn a_job_of_megabytes_arrives_although_its_host_dies_after_the_pop() {
     check(&mut worker, "LRANGE a 0 -1", "[next]");
 }
 
+/// Leaves it little memory for replies, at a limit of 256 MiB. Returns a client.
+fn fill_entry_node(shards: &Shards) -> Client {
+    let (mut writer, entry) = (client(shards, 0), shards.shards[0][0].pid());
+    for key in (0..).take_while(|_| peak_anonymous_memory(entry) < 175 << 20) {
+        check(&mut writer, &format!("SETRANGE {{b}}{key} 999999 x"), "1000000");
+    }
+    writer
+}
+
+#[test]
+fn a_stopping_host_waits_for_a_remote_worker_only_while_that_reads() {
+    const JOBS: usize = 10;
+    let _permit = permit::heavy();
+    for (layout, reads) in [("folded", true), ("split", false)] {
+        let mut shards = start(2, 3, &format!("--memory-limit 256mb --layout {layout}"));
+        let (mut producer, job) = (fill_entry_node(&shards), vec![b'j'; 4_000_000]);
+        for len in 1..=JOBS {
+            assert_eq!(producer.call_argv(&[b"RPUSH", b"a", &job]), (len as i64).into());
+        }
+        let (mut worker, reply) = (connect(&shards.shards[0], "PING"), encode(&[&job[..]; JOBS]));
+        worker.send_command(&format!("LPOP a {JOBS}"));
+        expect(&worker, &reply[..100], || false).unwrap();
+        let (node, hurries) = (host(&shards), AtomicBool::new(false));
+        let host = &mut shards.shards[1].nodes[node];
+        host.signal(Signal::TERM);
+        thread::scope(|scope| {
+            let read = || expect(&worker, &reply[100..], || !hurries.load(SeqCst)).unwrap();
+            if reads {
+                scope.spawn(read);
+                // It logs this every 2 s, and the entry node takes nothing for much longer.
+                let waits = || host.log().matches("waiting for clients to read").count();
+                let _hurry = SetOnDrop(&hurries);
+                wait::until_true("a long wait", 2 * LONG, || waits() >= 8);
+            }
+        });
+        assert!(host.wait("the host stops").success());
+    }
+}
+
 #[test]
 fn slow_workers_on_a_full_node_get_all_their_jobs_although_the_host_dies() {
     const WORKERS: usize = 180;
@@ -252,10 +292,7 @@ fn slow_workers_on_a_full_node_get_all_their_jobs_although_the_host_dies() {
     {
         let options = format!("--memory-limit 256mb --no-leader-timeout 60000 --layout {layout}");
         let mut shards = start(2, 3, &options);
-        let (mut producer, entry) = (client(&shards, 0), shards.shards[0][0].pid());
-        for key in (0..).take_while(|_| peak_anonymous_memory(entry) < 175 << 20) {
-            check(&mut producer, &format!("SETRANGE {{b}}{key} 999999 x"), "1000000");
-        }
+        let (mut producer, entry) = (fill_entry_node(&shards), shards.shards[0][0].pid());
         let job = "j".repeat(400_000);
         for len in 1..=WORKERS {
             check(&mut producer, &format!("RPUSH a {job}"), &len.to_string());

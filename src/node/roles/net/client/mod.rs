@@ -24,6 +24,7 @@ use crate::config::{OutputLimit, OutputLimits};
 use crate::engine::command::batch::Caller;
 use crate::net::resp::{Authentication, Limits, ParseState};
 use crate::net::ring::{Connection, Ring};
+use crate::node::memory::rule::timers::STALL_MS;
 use crate::node::memory::sockets::ReceiveBuffer;
 use crate::node::shared::session::Session;
 use crate::numbers::{Millis, Ticket};
@@ -477,7 +478,7 @@ impl Client {
             || self.session.is_blocked
             || *self.hold() == Hold::None && self.outstanding == 0;
         if !is_awaited {
-            self.progress = Progress::default();
+            self.note_progress();
             return 0;
         }
         let (commands, sent_bytes) = self.position(ring);
@@ -485,6 +486,18 @@ impl Client {
         let input = commands + self.session.totals.received_bytes / step as u64;
         // The time that it was idle before the output came does not count.
         self.progress.stalled_ms((input, 2 * sent_bytes + u64::from(has_output)), now_ms)
+    }
+
+    /// Whether it has output, but has read none for [`STALL_MS`].
+    pub(crate) fn has_stopped_reading(&mut self, ring: &Ring, now_ms: Millis) -> bool {
+        self.stalled_ms(ring, now_ms) >= STALL_MS
+            && ring.queued_bytes(self.connection) > 0
+            && ring.send_idle_ms(self.connection).is_none_or(|ms| ms >= STALL_MS)
+    }
+
+    /// Restarts [`Self::stalled_ms`].
+    pub(crate) fn note_progress(&mut self) {
+        self.progress = Progress::default();
     }
 
     /// Closes the connection and frees its buffers. The rest goes when the ring reports the close.

@@ -88,8 +88,8 @@ impl PlainClient {
 
     /// The size of the histories that its takeovers are receiving.
     #[inline]
-    pub(crate) fn history_bytes(&self) -> usize {
-        self.upstreams.iter().map(Upstream::history_bytes).sum()
+    pub(crate) fn arriving_history_bytes(&self) -> usize {
+        self.upstreams.iter().map(Upstream::arriving_history_bytes).sum()
     }
 
     /// Queues a reply of this node behind the forwarded requests.

@@ -106,7 +106,7 @@ impl Client {
     pub(crate) fn has_unread_pops(&self, ring: &Ring) -> bool {
         self.window.writes.popped_end > ring.sent_bytes(self.connection)
             && ring.queued_bytes(self.connection) > 0
-            || self.plain.as_ref().is_some_and(|it| it.history_bytes() > 0)
+            || self.plain.as_ref().is_some_and(|it| it.arriving_history_bytes() > 0)
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use crate::base::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::engine::state::tracking::Invalidation;
+use crate::level::Feature;
 use crate::net::ring::{Connection, Ring};
 use crate::node::roles::net::client::waits::Hold;
 use crate::node::roles::net::client::{Client, Clients, Closing};
@@ -12,7 +13,6 @@ use crate::node::roles::net::env::Env;
 use crate::node::roles::net::features::{pubsub, tracking};
 use crate::node::roles::net::memory::window::Window;
 use crate::node::roles::net::pass::Pass;
-use crate::node::roles::net::upstream::Upstream;
 use crate::node::roles::net::upstream::reader::elements_of;
 use crate::node::shared::mail::{Push, Queued};
 use crate::numbers::{Millis, Ticket};
@@ -92,9 +92,6 @@ impl Forwarding {
             plain.notices.ids = Vec::new();
             plain.reads.end_pipeline();
             plain.queue.reset();
-            if plain.upstreams.iter().any(Upstream::can_release) {
-                context.forwarding.unreleased.insert(context.connection);
-            }
         }
         let exec_reply = (is_done && is_exec).then(|| {
             plain.desync();
@@ -174,7 +171,7 @@ impl Forwarding {
         if plain.flush_at_ms.take_if(|due_ms| is_enough || *due_ms <= now_ms).is_some() {
             ring.flush(connection);
         }
-        let gathered = plain.gathered_bytes(is_exec) + plain.history_bytes();
+        let gathered = plain.gathered_bytes(is_exec) + plain.arriving_history_bytes();
         let (gathering, is_behind) = (&mut self.gathering, queued > limit);
         gathering.update(ring, client, Progress { gathered, written, queued, is_behind }, env);
         let Some(plain) = &mut client.plain else { return };
@@ -204,6 +201,26 @@ impl Forwarding {
             client.defer_pushes(MID_REPLY);
         } else if client.deferred_pushes.as_ref().is_some_and(|it| it.ticket == MID_REPLY) {
             client.send_deferred_pushes(ring, MID_REPLY);
+        }
+    }
+
+    /// Tells the hosts what only this node can see: that a large reply has arrived, so its receipt
+    /// can go, and that the client of a paused channel has not stalled.
+    pub(crate) fn report_to_hosts(&mut self, ring: &mut Ring, clients: &mut Clients, env: &Env) {
+        for client in clients.iter_mut() {
+            let Some(plain) = &client.plain else { continue };
+            let is_waiting = plain.upstreams.iter().any(|it| it.is_paused)
+                && !client.has_stopped_reading(ring, env.now.monotonic_ms);
+            for upstream in client.plain.iter_mut().flat_map(|it| &mut it.upstreams) {
+                if upstream.can_release()
+                    && self.links.level_of(upstream.link).has(Feature::Releases)
+                {
+                    upstream.release(ring);
+                }
+                if is_waiting && upstream.is_paused {
+                    upstream.channels().for_each(|it| self.links.multiplexer.want(ring, it));
+                }
+            }
         }
     }
 

@@ -153,7 +153,7 @@ impl Gathering {
     pub(crate) fn pop_next(
         &mut self,
         ring: &Ring,
-        clients: &Clients,
+        clients: &mut Clients,
         env: &Env,
     ) -> Option<Connection> {
         let client = *self.waiting.front()?;
@@ -163,13 +163,14 @@ impl Gathering {
             };
             // A slow client is disconnected when the next reply needs its memory, which must not
             // happen to one that is reading popped data.
-            let is_reading_pops = || {
-                clients.get(last.client).is_some_and(|it| it.has_unread_pops(ring))
-                    && ring.send_idle_ms(last.client).is_some_and(|ms| ms < STALL_MS)
+            let now_ms = env.now.monotonic_ms;
+            let mut is_reading_pops = || {
+                let last = clients.get_mut(last.client).filter(|it| it.has_unread_pops(ring));
+                last.is_some_and(|it| !it.has_stopped_reading(ring, now_ms))
             };
             if ring.queued_bytes(last.client) > 0
                 && !is_granted(last.bytes, env)
-                && (env.now.monotonic_ms < ended_ms + STALL_MS || is_reading_pops())
+                && (now_ms < ended_ms + STALL_MS || is_reading_pops())
             {
                 return None;
             }

@@ -43,7 +43,7 @@ mod statistics;
 mod takeover;
 mod transactions;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
@@ -95,8 +95,6 @@ pub(crate) struct Forwarding {
     /// The same for those whose client has left during a blocking pop.
     undelivered: Vec<Connection>,
     orphans: Vec<takeover::Orphan>,
-    /// The clients whose large replies may still have receipts.
-    unreleased: HashSet<Connection, RandomState>,
     pub(crate) withheld: Vec<hosting::Withheld>,
     /// The clients that wait for a time, a link or a new slot map.
     polled: Vec<Connection>,
@@ -143,7 +141,6 @@ impl Forwarding {
                 unused: Vec::new(),
                 undelivered: Vec::new(),
                 orphans: Vec::new(),
-                unreleased: HashSet::default(),
                 withheld: Vec::new(),
                 polled: Vec::new(),
                 queued_bytes: 0,

@@ -344,12 +344,14 @@ impl PlainClient {
     ) {
         let upstream = self.upstreams.iter_mut().find_map(|it| it.with_channel(channel));
         let Some(upstream) = upstream else { return };
-        let is_dropped = end == End::Broken && !context.forwarding.links.is_retired(upstream.link);
+        let is_dropped = end == End::Broken
+            && upstream.in_flight > 0
+            && !context.forwarding.links.is_retired(upstream.link);
         // The owner disconnects a session whose client does not read, and would do so again.
         let is_evicted =
             is_dropped && upstream.is_paused && context.ring.queued_bytes(context.connection) > 0;
         // It may also disconnect one for the size of its request, so that gets only one retry.
-        if is_dropped && upstream.in_flight > 0 {
+        if is_dropped {
             self.waited_ms += context.timeout_ms(Kind::Read).div_ceil(2);
         }
         if is_evicted || is_leaving && upstream.in_flight > 0 {
@@ -378,7 +380,7 @@ impl PlainClient {
                 Some(mut successor) => {
                     // CLIENT LIST must identify an idle lock holder too.
                     context.sync(&mut successor);
-                    (successor.is_synced, successor.is_paused) = (false, upstream.is_paused);
+                    successor.is_synced = false;
                     self.upstreams.push(successor);
                 }
                 // The locks of slots that have moved no longer depend on their session.

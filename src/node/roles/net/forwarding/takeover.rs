@@ -6,9 +6,7 @@
 //! those of many slow clients stay with the new host until there is memory for them.
 
 use crate::engine::state::sessions::receipts::History;
-use crate::level::Feature;
 use crate::net::ring::{Connection, Ring};
-use crate::node::roles::net::client::{Client, Clients};
 use crate::node::roles::net::env::Env;
 use crate::node::roles::net::upstream::protocol::{ADOPT, Mode, NOT_RUN};
 use crate::node::roles::net::upstream::queue::Kind;
@@ -54,18 +52,6 @@ impl Forwarding {
         let claim = Claim { names, sent, unanswered: upstream.unanswered() };
         if self.orphans.len() < ORPHANS_MAX {
             self.orphans.push(Orphan { claim, shard, link, is_detached: end.is_some(), since_ms });
-        }
-    }
-
-    /// Frees the receipts of sessions that have sent no further write since their last large reply.
-    pub(crate) fn release_receipts(&mut self, ring: &mut Ring, clients: &mut Clients) {
-        for connection in std::mem::take(&mut self.unreleased) {
-            let Some(Client { plain: Some(plain), .. }) = clients.get_mut(connection) else {
-                continue;
-            };
-            let is_known = |it: &Upstream| self.links.level_of(it.link).has(Feature::Releases);
-            let due = plain.upstreams.iter_mut().filter(|it| it.can_release() && is_known(it));
-            due.for_each(|upstream| upstream.release(ring));
         }
     }
 
@@ -164,8 +150,6 @@ impl Upstream {
             return false;
         }
         (successor.has_locks, successor.has_writes) = (self.has_locks, true);
-        // The new channel is open, so the next delivery must pause it again.
-        self.is_paused = false;
         (self.sent, takeover.next_attempt_ms) = (successor.sent, now_ms + ATTEMPT_INTERVAL_MS);
         context.forwarding.is_due = true;
         true

@@ -44,9 +44,8 @@ pub(crate) const ADMITTED_BYTES_MIN: usize = 256 << 10;
 /// Clients up to this size are disconnected only if together they take much memory.
 pub(crate) const SMALL_CLIENT_BYTES: usize = 64 << 10;
 
-/// A remote session gets this many times as long, because it sees progress only when its client has
-/// read all that the entry node buffers.
-const REMOTE_TIME_FACTOR: Millis = 4;
+/// A remote session takes longer to count as slow, since it also waits its turn on its entry node.
+const REMOTE_SLOW_MS: Millis = 4 * SLOW_MS;
 
 /// A larger buffer is not kept for reuse.
 const REUSED_BYTES_MAX: usize = 3 * BATCH_BYTES_MAX;
@@ -521,21 +520,23 @@ enum Conduct {
 }
 
 fn conduct_of(ring: &Ring, client: &mut Client, is_overdue: bool, env: &Env) -> Conduct {
-    let factor = if client.remote.is_some() && !is_overdue { REMOTE_TIME_FACTOR } else { 1 };
-    let (now_ms, timeout_ms) = (env.now.monotonic_ms, factor * STALL_MS);
-    let is_slow = client.check_slow(ring, now_ms, factor * SLOW_MS);
-    let is_idle = client.stalled_ms(ring, now_ms) >= timeout_ms;
+    let (now_ms, is_remote) = (env.now.monotonic_ms, client.remote.is_some());
+    let slow_ms = if is_remote && !is_overdue { REMOTE_SLOW_MS } else { SLOW_MS };
+    let is_slow = client.check_slow(ring, now_ms, slow_ms);
+    let is_idle = client.stalled_ms(ring, now_ms) >= STALL_MS;
     let is_stalled = match ring.queued_bytes(client.connection) {
+        // An entry node forwards only complete requests, so the rest is sure to come.
+        0 if is_remote => false,
         // Its silence while it waited for a grant counts too.
         0 if client.input_bytes() + client.session.queued_bytes() > 0 => {
-            let is_silent = is_slow && now_ms >= client.session.active_at_ms + timeout_ms;
+            let is_silent = is_slow && now_ms >= client.session.active_at_ms + STALL_MS;
             // It is not the client's fault if the node is behind with reading.
             let is_unread = || ring.socket(client.connection).is_some_and(sockets::has_input);
             (is_idle || is_silent) && !(*client.hold() == Hold::None && is_unread())
         }
         // A subscriber is idle by nature, so only one that takes much of the pool is in the way.
         0 => is_idle && client.size(ring) as u64 > env.shared.ledger.pools().step(),
-        _ => is_idle && ring.send_idle_ms(client.connection).is_none_or(|ms| ms >= timeout_ms),
+        _ => client.has_stopped_reading(ring, now_ms),
     };
     match (is_stalled, is_slow) {
         (true, _) => Conduct::Stalled,

@@ -188,7 +188,7 @@ impl NetRole {
             self.release_withheld(ring, link, false);
         }
         let Self { forwarding: Some(forwarding), env, .. } = self else { return };
-        forwarding.release_receipts(ring, &mut self.clients);
+        forwarding.report_to_hosts(ring, &mut self.clients, env);
         for session in forwarding.recall_blocked(&mut self.clients, env) {
             self.cleanup.try_unblock(session);
         }
@@ -261,6 +261,9 @@ impl NetRole {
                     for cause in output::CAUSES.into_iter().filter(|_| is_urgent) {
                         self.release(ring, it, &Hold::Queued(cause));
                     }
+                }
+                ChannelEvent::Wanted(it) => {
+                    self.clients.get_mut(it).into_iter().for_each(Client::note_progress)
                 }
                 ChannelEvent::GoAway => self.forwarding().links.retire(link),
                 ChannelEvent::Ping => self.forwarding().links.on_ping(ring, link),

@@ -180,17 +180,22 @@ impl Upstream {
         self.takeover.as_mut()?.successor.as_mut().filter(|it| it.channel == channel)
     }
 
-    /// Pauses or resumes the channel that its replies come from.
+    /// Pauses or resumes its channel, and that of its successor.
     #[inline]
     pub(crate) fn set_paused(&mut self, ring: &mut Ring, is_paused: bool) {
-        if std::mem::replace(&mut self.is_paused, is_paused) != is_paused {
-            self.channels().for_each(|it| if is_paused { ring.pause(it) } else { ring.resume(it) });
-        }
+        let mut set =
+            |it: &mut Self| match (std::mem::replace(&mut it.is_paused, is_paused), is_paused) {
+                (false, true) => ring.pause(it.channel),
+                (true, false) => ring.resume(it.channel),
+                _ => {}
+            };
+        set(self);
+        self.takeover.iter_mut().filter_map(|it| it.successor.as_mut()).for_each(set);
     }
 
     /// The size of the history that its takeover is receiving, including what has yet to arrive.
     #[inline]
-    pub(crate) fn history_bytes(&self) -> usize {
+    pub(crate) fn arriving_history_bytes(&self) -> usize {
         let successor = self.takeover.as_ref().and_then(|it| it.successor.as_ref());
         successor.map_or(0, |it| it.reader.unread().len() + it.reader.missing_bytes())
     }
