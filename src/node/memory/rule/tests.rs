@@ -8,6 +8,7 @@ use std::sync::{Arc, LazyLock};
 use super::timers::{SLOW_MS, STALL_MS, SURVEY_MS};
 use super::*;
 use crate::base::random::Random;
+use crate::engine::state::sessions::receipts::Spilled;
 use crate::level::Level;
 use crate::node::memory::kept_snapshot::Snapshot;
 use crate::node::memory::{Bound, Charge, Expendable, Ledger, Limits};
@@ -18,6 +19,9 @@ const CLIENTS: usize = 2000;
 
 /// Clients start transfers for this long.
 const LOAD_MS: Millis = 8000;
+
+/// A receipt is released after this many others.
+const UNRELEASED: usize = 40;
 
 /// The simulated process. Its gauges are plain functions, so only one world can exist at a time.
 static LEDGER: LazyLock<Arc<Ledger>> = LazyLock::new(|| {
@@ -61,7 +65,7 @@ struct Tally {
     stalled: usize,
     sacrificed: usize,
     /// How often each of [`Extras::held`] has given way.
-    freed: [usize; 4],
+    freed: [usize; 5],
 }
 
 /// The expendable memory of a world, and the charges that show the rest of it to the ledger.
@@ -71,7 +75,8 @@ struct Extras {
     caches: Charge,
     base: Charge,
     clients: Charge,
-    freed: [usize; 4],
+    receipts: VecDeque<Box<dyn Spilled>>,
+    freed: [usize; 5],
 }
 
 impl Extras {
@@ -82,13 +87,15 @@ impl Extras {
         let [log, caches, base, clients] =
             [Pool::Replication, Pool::Scratch, Pool::State, Pool::Clients]
                 .map(|it| LEDGER.charge(it));
-        Self { is_automatic, log, caches, base, clients, freed: [0; 4] }
+        Self { is_automatic, log, caches, base, clients, receipts: VecDeque::new(), freed: [0; 5] }
     }
 
-    /// The sizes of the snapshot, the flushed data, the log and the caches.
-    fn held(&self) -> [usize; 4] {
+    /// The sizes of the snapshot, the flushed data, the log, the caches and the receipts.
+    fn held(&self) -> [usize; 5] {
         let snapshot = LEDGER.kept_snapshot.lock().complete_bytes();
-        [snapshot, FLUSHED_BYTES.load(Relaxed) as usize, self.log.bytes(), self.caches.bytes()]
+        let (flushed, log) = (FLUSHED_BYTES.load(Relaxed) as usize, self.log.bytes());
+        let receipts = LEDGER.used(Pool::Replication) - snapshot - log;
+        [snapshot, flushed, log, self.caches.bytes(), receipts]
     }
 
     /// Takes a snapshot and flushes a database, as far as memory is free. A configured snapshot and
@@ -105,14 +112,18 @@ impl Extras {
         FLUSHED_BYTES.store(pools.lend_below().saturating_sub(LEDGER.in_use()) / 8, Relaxed);
     }
 
-    /// Lets the log and the caches grow up to the ceiling, and runs a request that cannot wait.
+    /// Lets what is expendable grow up to the ceiling, and runs a request that cannot wait.
     fn tick(&mut self, random: &mut Random) {
         let pools = LEDGER.pools();
         let step = pools.step() as usize;
         if LEDGER.headroom() >= 2 * step {
             self.log.set((self.log.bytes() + step / 2).min(pools.log() as usize));
             self.caches.set(self.caches.bytes() + step / 16);
+            // Untouched zeros take no real memory.
+            let len = random.below(step) >> random.below(3);
+            self.receipts.extend(LEDGER.spill(len, &mut || vec![0; len]));
         }
+        self.receipts.drain(..self.receipts.len().saturating_sub(UNRELEASED));
         self.make_room(random.below(pools.size(Pool::Scratch) as usize));
     }
 
@@ -122,20 +133,23 @@ impl Extras {
         let size = || LEDGER.in_use_with_spare() + bytes as u64;
         let is_plentiful = size() < pools.lend_below() / 4 * 3;
         let fits = LEDGER.make_room(bytes, Bound::Process(pools.shed_above()));
-        let [_, flushed, log, caches] = before;
+        let [_, flushed, log, caches, _] = before;
         let kept = LEDGER.kept_below(Expendable::FlushedData(0), flushed, bytes);
         FLUSHED_BYTES.store(flushed.min(kept) as u64, Relaxed);
         assert!(!fits || size() <= pools.shed_above(), "{bytes} do not fit");
         self.log.set(log.min(LEDGER.kept_below(Expendable::Log, log, 0)));
         self.caches.set(if LEDGER.must_free(Expendable::Caches, caches, 0) { 0 } else { caches });
+        LEDGER.receipts.give_way(&LEDGER, 0);
 
         let after = self.held();
         let automatic = if self.is_automatic { after[0] } else { 0 };
         assert!(!is_plentiful || after == before, "{before:?} became {after:?} without need");
         assert!(automatic == 0 || after == before, "the automatic snapshot goes first");
         assert!(fits || automatic + after[1] == 0, "{after:?} is in the way of {bytes}");
-        assert!(fits || after[0] as u64 <= pools.size(Pool::Replication), "{after:?} is borrowed");
-        (0..4).for_each(|at| self.freed[at] += usize::from(after[at] < before[at]));
+        let kept = (after[0] + after[4]) as u64;
+        assert!(fits || kept <= pools.size(Pool::Replication), "{after:?} is borrowed");
+        assert!(after[4] == before[4] || after[0] == 0, "{after:?}: the receipts go last");
+        (0..5).for_each(|at| self.freed[at] += usize::from(after[at] < before[at]));
     }
 }
 
@@ -335,7 +349,7 @@ impl World {
 
 #[test]
 fn thousands_of_clients_keep_every_promise_at_every_limit() {
-    let mut freed = [0; 4];
+    let mut freed = [0; 5];
     for seed in support::rng::simulation_seeds(0..2) {
         for limit in [128, 256, 1024, 4096, 65_536].map(|it| it * MIB) {
             for has_committed in [false, true] {
@@ -350,7 +364,7 @@ fn thousands_of_clients_keep_every_promise_at_every_limit() {
             world.extras = Some(Extras::new(world.pools, world.is_cache, seed % 2 == 0));
             let tally = world.run(&mut random);
             println!("seed {seed}, {} MiB, with extras: {tally:?}", limit / MIB);
-            (0..4).for_each(|at| freed[at] += tally.freed[at]);
+            (0..5).for_each(|at| freed[at] += tally.freed[at]);
         }
     }
     assert!(freed.iter().all(|it| *it > 0), "{freed:?}");
