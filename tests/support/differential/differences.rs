@@ -253,7 +253,8 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         commands: "sort sort_ro",
-        reason: "Elements whose order Redis leaves unspecified may come in another order",
+        reason: "Elements whose order Redis leaves unspecified may come in another order, so \
+                 LIMIT may select others",
         only: BOTH,
         applies: no_order,
     },
