@@ -41,8 +41,8 @@ pub(crate) enum Bound {
     Pool(Pool),
     /// This size of the process.
     Process(u64),
-    /// The same for a caller that fails otherwise, so purges have no rate limit, and receipts
-    /// give up their share of the pool too.
+    /// The same for a caller that fails otherwise, so purges have no rate limit, and receipts may
+    /// shrink below their share of the pool.
     Hard(u64),
     /// A hard bound at the most that is safe.
     Limit,

@@ -90,8 +90,8 @@ fn check_burst(command: &str, len: usize, clients: usize) {
     let mut publishers = Vec::from_iter((0..clients).map(|_| shards.shards[0].client(follower)));
     let count = format!("EVAL return(redis.call('INCR',KEYS[1])) 1 {}", shards.key_in(0));
     // After a series of small replies, no memory is reserved for a client's next one.
-    for client in publishers.iter_mut().chain([&mut counter]) {
-        (0..20).for_each(|_| assert!(matches!(client.call(&count), Value::Integer(_))));
+    for (at, client) in (0..).zip(publishers.iter_mut().chain([&mut counter])) {
+        (1..=20).for_each(|round| assert_eq!(client.call(&count), (20 * at + round).into()));
     }
     other.call("PUBLISH quiet first");
     assert_eq!(next(&mut subscriber), "first");
