@@ -80,7 +80,9 @@ impl ReplicationPool {
             links.shed_attachments(0);
         } else if shared.apply.waits_for_pools.load(Relaxed) {
             // No budget leaves room for the arguments of later writes, which may never even come.
-            links.shed_attachments(pools.size(Replication) as usize);
+            // They can be sent again, so they give way before the requests of clients do.
+            let excess = ledger.excess(Replication);
+            links.shed_attachments(links.early_attachment_bytes().saturating_sub(excess));
         }
         // A link's queue shares its entries with the log until they are compacted.
         self.other_bytes = links.longest_queue_bytes(ring).saturating_sub(raft.log_bytes())
