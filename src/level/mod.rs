@@ -132,6 +132,8 @@ pub(crate) enum Feature {
     OutputRoom,
     /// An idle remote session releases its large receipts, without waiting for its next write.
     Releases,
+    /// A snapshot for a member has the receipts of remote sessions.
+    SnapshotReceipts,
 }
 
 /// The Redis version whose options and results a cluster has. Scripts can store it, so changing it

@@ -157,6 +157,10 @@ pub(super) enum Content {
     ManyDictionaries(Box<super::compression::ManyDictionaries>),
     /// Comes after the head and before any records. Since level 9.
     CompressionReserve(u64),
+    /// Comes after the head and before any records. Since level 9.
+    Receipts(super::receipts::ReceiptsSection),
+    /// Comes after the records. Since level 9.
+    SpilledReceipts(Box<super::receipts::SpilledSection>),
 }
 
 #[derive(Archive, Serialize)]

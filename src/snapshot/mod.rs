@@ -9,7 +9,8 @@
 //! [`read_consensus`]).
 //!
 //! The chunks also contain each key's LRU/LFU data (`usage`), compressed strings as they are
-//! stored, and their dictionaries (`compression`).
+//! stored, and their dictionaries (`compression`). A snapshot for a member also has the `receipts`
+//! of remote sessions.
 //!
 //! # Chunks
 //! A chunk is one rkyv archive in a [`crate::raft::types::Payload`], so it has a checksum and is
@@ -51,6 +52,7 @@ mod libraries;
 mod locks;
 mod quarantine;
 mod reader;
+mod receipts;
 mod safety;
 mod scripts;
 mod settings;

@@ -1,5 +1,8 @@
 //! Builds a new engine from chunks while the old one keeps serving.
 
+use rkyv::Deserialize;
+use rkyv::api::high::HighDeserializer;
+use rkyv::rancor::Failure;
 use rkyv::tuple::ArchivedTuple2;
 use rkyv::vec::ArchivedVec;
 
@@ -14,6 +17,7 @@ use crate::engine::export::records::{
 };
 use crate::engine::keyspace::{ALL_ROOM, Entry, Keyspace, SessionId, Watching};
 use crate::engine::state::blocked::Waiter;
+use crate::engine::state::sessions::receipts::Spill;
 use crate::engine::types::string::Digits;
 use crate::engine::types::value::Value;
 use crate::numbers::{Index, MemberId, Millis};
@@ -53,6 +57,7 @@ pub enum Progress {
 pub struct Reader {
     state: State,
     next_sequence: u64,
+    spill: Spill,
 }
 
 enum State {
@@ -85,8 +90,12 @@ struct Open {
 
 impl Default for Reader {
     fn default() -> Self {
-        Self { state: State::Empty, next_sequence: ENGINE_SEQUENCE }
+        Self::new(|_, _| None)
     }
+}
+
+fn owned<T>(archived: &impl Deserialize<T, HighDeserializer<Failure>>) -> Result<T, SnapshotError> {
+    rkyv::deserialize(archived).map_err(|_| SnapshotError::Kind)
 }
 
 /// Reads one of the chunks between the head and the records.
@@ -114,31 +123,26 @@ fn restore_section(engine: &mut Engine, content: &ArchivedContent) -> Result<(),
         ArchivedContent::Upstreams(section) => import::restore_upstreams(engine, section),
         ArchivedContent::Fence(section) => import::restore_fence(engine, section),
         ArchivedContent::Swaps(section) => swaps::restore(engine, section),
+        ArchivedContent::Receipts(section) => {
+            section.restore(&mut engine.sharding.sessions.receipts);
+            Ok(())
+        }
         ArchivedContent::LastScriptTime(time) => {
             engine.last_script_time = time.to_native();
             Ok(())
         }
-        ArchivedContent::Pause(pause) => {
-            let pause = rkyv::deserialize::<_, rkyv::rancor::Error>(pause);
-            pause.map(|pause| engine.pause = Some(pause)).map_err(|_| SnapshotError::Kind)
-        }
-        ArchivedContent::History(history) => {
-            let history = rkyv::deserialize::<_, rkyv::rancor::Error>(history.get());
-            history.map(|history| engine.history = history).map_err(|_| SnapshotError::Kind)
-        }
+        ArchivedContent::Pause(it) => owned(it).map(|pause| engine.pause = Some(pause)),
+        ArchivedContent::History(it) => owned(it.get()).map(|history| engine.history = history),
         ArchivedContent::ClockSteps(steps) => {
-            let steps = rkyv::deserialize::<_, rkyv::rancor::Error>(steps.get());
-            engine.keyspace.steps = steps.map_err(|_| SnapshotError::Kind)?;
+            engine.keyspace.steps = owned(steps.get())?;
             engine.keyspace.steps.is_valid().then_some(()).ok_or(SnapshotError::Value)
         }
         ArchivedContent::Lineage(lineage) => {
-            let lineage = rkyv::deserialize::<_, rkyv::rancor::Error>(lineage.get());
-            engine.lineage = lineage.map_err(|_| SnapshotError::Kind)?;
+            engine.lineage = owned(lineage.get())?;
             engine.lineage.missing.is_valid().then_some(()).ok_or(SnapshotError::Value)
         }
         ArchivedContent::Flushes(flushes) => {
-            let flushes = rkyv::deserialize::<_, rkyv::rancor::Error>(flushes);
-            engine.flushes = flushes.map_err(|_| SnapshotError::Kind)?;
+            engine.flushes = owned(flushes)?;
             engine.flushes.is_valid().then_some(()).ok_or(SnapshotError::Value)
         }
         ArchivedContent::Dictionaries(it) => it.restore(&mut engine.keyspace),
@@ -164,6 +168,10 @@ fn restore_section(engine: &mut Engine, content: &ArchivedContent) -> Result<(),
 }
 
 impl Reader {
+    pub(crate) fn new(spill: Spill) -> Self {
+        Self { state: State::Empty, next_sequence: ENGINE_SEQUENCE, spill }
+    }
+
     /// Reads the next chunk. The reader cannot be used after an error.
     pub fn read(&mut self, bytes: &[u8]) -> Result<Progress, SnapshotError> {
         let content = access(bytes, self.next_sequence)?;
@@ -201,6 +209,10 @@ impl Reader {
             }
             (State::Loading(loading), ArchivedContent::Usage(section)) => {
                 usage::restore(&loading.engine.keyspace, section);
+                State::Loading(loading)
+            }
+            (State::Loading(mut loading), ArchivedContent::SpilledReceipts(section)) => {
+                section.restore(&mut loading.engine.sharding.sessions.receipts, self.spill);
                 State::Loading(loading)
             }
             (State::Loading(loading), ArchivedContent::End { keys }) => {

@@ -9,6 +9,7 @@ use crate::engine::keyspace::{Keyspace, SessionId, Visit, WalkProgress, Watching
 use crate::engine::state::blocked::Waiter;
 use crate::engine::state::scripts::cache::Scripts;
 use crate::engine::{Engine, Replicated};
+use crate::level::Feature;
 use crate::numbers::Index;
 use crate::raft::types::Payload;
 
@@ -20,6 +21,7 @@ use super::import;
 use super::libraries;
 use super::locks;
 use super::quarantine;
+use super::receipts::{self, Unwritten};
 use super::safety;
 use super::scripts;
 use super::settings;
@@ -60,6 +62,7 @@ pub struct Writer {
     /// The size of the output before the first key, and after the last complete one.
     head_bytes: usize,
     finished_bytes: usize,
+    receipts: Unwritten,
 }
 
 fn push_scripts(output: &mut Output, scripts: &Scripts) {
@@ -157,7 +160,20 @@ impl Writer {
             finished_footprint: 0,
             head_bytes,
             finished_bytes: head_bytes,
+            receipts: Unwritten::default(),
         }
+    }
+
+    /// Like [`Self::begin`], with the receipts, which only a member of the running cluster can use.
+    pub(crate) fn begin_for_member(engine: &mut Engine, applied_index: Index) -> Self {
+        let mut writer = Self::begin(engine, applied_index);
+        if engine.level().has(Feature::SnapshotReceipts) {
+            let (all, output) = (&engine.sharding.sessions.receipts, &mut writer.output);
+            receipts::sections(all).for_each(|it| drop(output.push(Content::Receipts(it))));
+            (writer.head_bytes, writer.finished_bytes) = (output.written(), output.written());
+            writer.receipts = Unwritten::of(all);
+        }
+        writer
     }
 
     /// Writes about `bytes` more, overshooting by at most a chunk or two. Writes less if much has
@@ -184,6 +200,12 @@ impl Writer {
             WalkProgress::Complete => {
                 self.footprint = 0;
                 self.output.cut();
+                for section in &mut self.receipts {
+                    self.output.push(Content::SpilledReceipts(Box::new(section)));
+                    if self.output.written() >= goal {
+                        return Progress::Writing;
+                    }
+                }
                 if self.keys > 0 {
                     self.output.push(Content::Usage(usage::section(&engine.keyspace)));
                 }
@@ -206,7 +228,8 @@ impl Writer {
         let visited = self.finished_footprint + written.saturating_sub(self.finished_bytes);
         let left = self.footprint.saturating_sub(visited) as u128;
         let scaled = (left * (written - self.head_bytes) as u128).checked_div(visited as u128);
-        written.saturating_add(usize::try_from(scaled.unwrap_or(left)).unwrap_or(usize::MAX))
+        let of_keys = usize::try_from(scaled.unwrap_or(left)).unwrap_or(usize::MAX);
+        (written + self.receipts.bytes()).saturating_add(of_keys)
     }
 }
 

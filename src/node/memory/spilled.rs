@@ -20,7 +20,8 @@ const ENTRY_BYTES: usize = 128;
 pub(crate) struct SpilledReceipts(Mutex<Store>);
 
 struct Store {
-    by_rank: BTreeMap<Rank, SharedBytes>,
+    /// With their size once they are complete.
+    by_rank: BTreeMap<Rank, (usize, Arc<Vec<u8>>)>,
     last_number: u64,
     charge: Charge,
 }
@@ -73,7 +74,7 @@ impl Ledger {
         self: &Arc<Self>,
         len: usize,
         build: &mut dyn FnMut() -> Vec<u8>,
-    ) -> Option<Box<dyn Spilled>> {
+    ) -> Option<Arc<dyn Spilled>> {
         let bytes = ENTRY_BYTES + len;
         self.free_unplanned(bytes);
         let mut store = self.receipts.lock();
@@ -86,9 +87,9 @@ impl Ledger {
             return None;
         }
         let Store { by_rank, charge, .. } = &mut *store;
-        by_rank.insert(rank, build().into());
+        by_rank.insert(rank, (len, build().into()));
         charge.set(charge.bytes() + bytes);
-        Some(Box::new(Handle { ledger: Arc::clone(self), rank }))
+        Some(Arc::new(Handle { ledger: Arc::clone(self), rank }))
     }
 }
 
@@ -105,15 +106,25 @@ impl Store {
     }
 
     fn remove(&mut self, rank: Rank) {
-        if let Some(records) = self.by_rank.remove(&rank) {
-            self.charge.set(self.charge.bytes() - ENTRY_BYTES - records.len());
+        if let Some((len, _)) = self.by_rank.remove(&rank) {
+            self.charge.set(self.charge.bytes() - ENTRY_BYTES - len);
         }
     }
 }
 
 impl Spilled for Handle {
     fn get(&self) -> Option<SharedBytes> {
-        self.ledger.receipts.lock().by_rank.get(&self.rank).cloned()
+        let store = self.ledger.receipts.lock();
+        let (len, records) = store.by_rank.get(&self.rank)?;
+        (records.len() == *len).then(|| SharedBytes::whole(records))
+    }
+
+    fn append(&self, bytes: &[u8]) {
+        if let Some((len, records)) = self.ledger.receipts.lock().by_rank.get_mut(&self.rank)
+            && let Some(records) = Arc::get_mut(records).filter(|it| it.len() + bytes.len() <= *len)
+        {
+            records.extend_from_slice(bytes);
+        }
     }
 }
 
@@ -179,6 +190,17 @@ mod tests {
         let kept = || jobs.iter().filter(|it| it.get().is_some()).count();
         let before = kept();
         assert!(large[19].get().is_none() && spill(4 * MIB).is_none() && kept() == before);
+    }
+
+    #[test]
+    fn an_arriving_receipt_is_charged_at_once_and_readable_when_complete() {
+        let ledger = Ledger::with_gauge(256 << 20, || 0);
+        let receipt = ledger.spill(MIB, &mut Vec::new).unwrap();
+        receipt.append(&vec![0; MIB - 1]);
+        receipt.append(b"too long");
+        assert!(receipt.get().is_none() && ledger.used(Pool::Replication) > MIB);
+        receipt.append(b"!");
+        assert_eq!(receipt.get().map(|it| (it.len(), it[MIB - 1])), Some((MIB, b'!')));
     }
 
     #[test]

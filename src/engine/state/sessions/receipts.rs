@@ -1,10 +1,11 @@
 //! Receipts: the replies to a session's logged requests, kept until its entry node has them.
 //!
 //! The engine has a small allowance for them. It *spills* the rest to the node, which keeps them
-//! while it has free memory. They are not replicated, so a node lacks those that it had no memory
-//! for, or that precede its snapshot. The outcome of such a request is then unknown.
+//! while it has free memory. Nodes can therefore have different ones, and a snapshot has those of
+//! its sender. The outcome of a request whose receipt is missing is unknown.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use memchr::memmem;
 
@@ -21,15 +22,30 @@ pub(crate) const SMALL_BYTES: usize = 1 << 10;
 
 /// The cost of a session without its buffer, and of a handle.
 const ENTRY_BYTES: usize = 96;
-const HANDLE_BYTES: usize = 32;
+const HANDLE_BYTES: usize = 64;
 
 /// A handle to records that the node may free at any time. Dropping it frees them too.
 pub(crate) trait Spilled: Send + Sync {
+    /// `None` if they are freed or incomplete.
     fn get(&self) -> Option<SharedBytes>;
+
+    /// Adds to records that were built shorter than their size.
+    fn append(&self, bytes: &[u8]);
+}
+
+/// Records for which the node had no memory.
+struct Missing;
+
+impl Spilled for Missing {
+    fn get(&self) -> Option<SharedBytes> {
+        None
+    }
+
+    fn append(&self, _: &[u8]) {}
 }
 
 /// Builds and keeps records of the given size, if the node has the memory.
-pub(crate) type Spill = fn(usize, &mut dyn FnMut() -> Vec<u8>) -> Option<Box<dyn Spilled>>;
+pub(crate) type Spill = fn(usize, &mut dyn FnMut() -> Vec<u8>) -> Option<Arc<dyn Spilled>>;
 
 /// The memory for receipts.
 #[derive(Clone, Copy)]
@@ -53,11 +69,11 @@ pub(crate) struct Receipts {
 #[derive(Default)]
 struct Kept {
     /// The earlier records, in order.
-    spilled: Vec<Box<dyn Spilled>>,
+    spilled: Vec<Arc<dyn Spilled>>,
     /// Each record has a request's number, a length, and the replies from that request on. It
     /// replaces an earlier one with that number, since a popped element can be put back.
     records: Vec<u8>,
-    /// [`Receipts::additions`] at the last record.
+    /// [`Receipts::additions`] at the last change.
     age: u64,
 }
 
@@ -94,32 +110,39 @@ impl Receipts {
         acknowledges: bool,
         Allowance { bytes_max, spill }: Allowance,
     ) {
-        let kept = self.by_name.entry(name).or_insert_with(|| {
-            self.bytes += ENTRY_BYTES;
-            Kept::default()
-        });
-        self.bytes -= kept.bytes();
-        if acknowledges {
-            kept.spilled = Vec::new();
-            kept.records.clear();
-            kept.records.shrink_to(SMALL_BYTES);
-        }
         let header = |len: usize| [first, len as u64].map(u64::to_le_bytes);
         let write = |records: &mut Vec<u8>| {
             records.extend_from_slice(header(len).as_flattened());
             write_replies(records);
         };
-        if len < SHARED_LEN_MIN {
-            write(&mut kept.records);
-        } else if !kept.spill(size_of_val(&header(len)) + len, write, spill) {
-            kept.records.extend_from_slice(header(0).as_flattened());
-        }
-        self.additions += 1;
-        kept.age = self.additions;
-        self.bytes += kept.bytes();
+        self.change(name, |kept| {
+            if acknowledges {
+                kept.spilled = Vec::new();
+                kept.records.clear();
+                kept.records.shrink_to(SMALL_BYTES);
+            }
+            if len < SHARED_LEN_MIN {
+                write(&mut kept.records);
+            } else if !kept.spill(size_of_val(&header(len)) + len, write, spill) {
+                kept.records.extend_from_slice(header(0).as_flattened());
+            }
+        });
         if self.bytes > bytes_max {
             self.shrink_to(bytes_max / 4 * 3, spill);
         }
+    }
+
+    #[inline]
+    fn change(&mut self, name: u64, change: impl FnOnce(&mut Kept)) {
+        let kept = self.by_name.entry(name).or_insert_with(|| {
+            self.bytes += ENTRY_BYTES;
+            Kept::default()
+        });
+        self.bytes -= kept.bytes();
+        change(kept);
+        self.additions += 1;
+        kept.age = self.additions;
+        self.bytes += kept.bytes();
     }
 
     /// Large receipts go first, so that one client's cannot displace those of all others. Small
@@ -147,6 +170,33 @@ impl Receipts {
 
     fn take(&mut self, name: u64) -> Option<Kept> {
         self.by_name.remove(&name).inspect(|kept| self.bytes -= kept.bytes())
+    }
+
+    /// Each session's name, its own records, and the spilled ones that precede them.
+    pub(crate) fn all(&self) -> impl Iterator<Item = (u64, &[u8], &[Arc<dyn Spilled>])> {
+        self.by_name.iter().map(|(name, it)| (*name, &it.records[..], &it.spilled[..]))
+    }
+
+    pub(crate) fn restore(&mut self, name: u64, records: &[u8]) {
+        self.change(name, |kept| kept.records = records.to_vec());
+    }
+
+    /// Adds a part to a session's earliest spilled records. With `len`, it begins even earlier ones
+    /// of that size.
+    pub(crate) fn restore_spilled(
+        &mut self,
+        name: u64,
+        len: Option<usize>,
+        part: &[u8],
+        spill: Spill,
+    ) {
+        self.change(name, |Kept { spilled, .. }| {
+            if let Some(len) = len {
+                let handle = spill(len, &mut || Vec::with_capacity(len));
+                spilled.insert(0, handle.unwrap_or_else(|| Arc::new(Missing)));
+            }
+            spilled.first().inspect(|it| it.append(part));
+        });
     }
 
     /// Replies with a session's encoded [`History`]. Spilled records are lent.

@@ -1,7 +1,8 @@
 //! A model of one entry node and three real engines. Hosts fail at any point, and what they had
 //! submitted commits arbitrarily late.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex};
 
 use memchr::memmem;
 
@@ -16,8 +17,9 @@ use crate::engine::command::batch::{Batch, Caller};
 use crate::engine::command::lookup;
 use crate::engine::handlers::context::node_memory::MemoryHooks;
 use crate::engine::testing::{advance, engine, flat};
+use crate::level::Level;
 use crate::numbers::{Index, MemberId};
-use crate::snapshot::{Reader, write};
+use crate::snapshot::{Reader, WriteProgress, Writer};
 
 const GRACE_MS: u64 = 1000;
 
@@ -47,6 +49,17 @@ fn adoption(from: u64, to: u64, number: u64, is_repeated: bool) -> Subject {
 fn history_in(mut reply: &[u8]) -> Option<History> {
     let (header, bytes) = resp::next(&mut reply).unwrap();
     matches!(header, Header::Bulk(_)).then(|| History::decode(bytes).unwrap())
+}
+
+/// Copies an engine with a snapshot, and calls `meanwhile` after each piece.
+fn transfer(engine: &mut Engine, spill: Spill, mut meanwhile: impl FnMut(&mut Engine)) -> Engine {
+    let index = Index(engine.keyspace.entry_index());
+    let (mut writer, mut reader) = (Writer::begin_for_member(engine, index), Reader::new(spill));
+    while writer.write_some(engine, 100_000) == WriteProgress::Writing {
+        meanwhile(engine);
+    }
+    writer.take_chunks().iter().for_each(|it| _ = reader.read(it.as_slice()).unwrap());
+    reader.finish().unwrap().engine
 }
 
 impl Shard {
@@ -97,10 +110,9 @@ impl Shard {
     }
 
     fn reload(&mut self, node: usize) {
-        let (engine, mut reader) = (&mut self.0[node], Reader::default());
-        let (index, level) = (Index(engine.keyspace.entry_index()), engine.level());
-        write(engine, index).iter().for_each(|it| _ = reader.read(it.as_slice()).unwrap());
-        engine.replace_state(reader.finish().unwrap().engine);
+        let engine = &mut self.0[node];
+        let (level, loaded) = (engine.level(), transfer(engine, SPILL, |_| {}));
+        engine.replace_state(loaded);
         engine.set_level(level);
     }
 
@@ -174,7 +186,7 @@ impl Entry {
 fn each_write_runs_once_and_in_order_however_hosts_fail() {
     let mut answered = 0;
     for seed in 0..600 {
-        // Without snapshots, timeouts and evicted sessions, every outcome must also be known.
+        // Without timeouts and evicted sessions, every outcome must also be known.
         let (mut random, forgets) = (Random::new(seed), seed % 2 == 0);
         let (mut shard, mut entry) = (Shard::new(), Entry { sent: 1, ..Entry::default() });
         entry.submitted.push(VecDeque::new());
@@ -188,7 +200,7 @@ fn each_write_runs_once_and_in_order_however_hosts_fail() {
                 0 | 1 => entry.lose_link(&mut shard, None),
                 2 | 3 => entry.lose_link(&mut shard, Some(Event::Close { link })),
                 4 if forgets => entry.lose_link(&mut shard, Some(evicted)),
-                5 if forgets => shard.reload(pick % 3),
+                5 => shard.reload(pick % 3),
                 6 if forgets => shard.wait(GRACE_MS),
                 7..14 if entry.moving_from.is_none() => entry.send(),
                 14..22 => _ = entry.commit(&mut shard, link as usize),
@@ -284,18 +296,28 @@ fn a_session_beyond_the_quota_runs_but_cannot_move() {
 }
 
 /// Records that stay until their handle is dropped, unless they contain `freed`.
-impl Spilled for SharedBytes {
+impl Spilled for (usize, Mutex<Vec<u8>>) {
     fn get(&self) -> Option<SharedBytes> {
-        Some(self.clone()).filter(|it| memmem::find(it, b"freed").is_none())
+        let records = self.1.lock().unwrap().clone();
+        (records.len() == self.0 && memmem::find(&records, b"freed").is_none())
+            .then(|| records.into())
+    }
+
+    fn append(&self, bytes: &[u8]) {
+        self.1.lock().unwrap().extend_from_slice(bytes);
     }
 }
 
-const SPILL: Spill = |_, build| Some(Box::new(SharedBytes::from(build())));
+const SPILL: Spill = |len, build| Some(Arc::new((len, Mutex::new(build()))));
 
-fn numbers_in(receipts: &Receipts, name: u64) -> Vec<u64> {
+fn replies_in(receipts: &Receipts, name: u64) -> BTreeMap<u64, Vec<u8>> {
     let mut reply = Reply::default();
     receipts.write_history(name, 9, &mut reply);
-    history_in(&reply.buffer).unwrap().replies.into_keys().collect()
+    history_in(&reply.buffer).unwrap().replies
+}
+
+fn numbers_in(receipts: &Receipts, name: u64) -> Vec<u64> {
+    replies_in(receipts, name).into_keys().collect()
 }
 
 #[test]
@@ -342,4 +364,50 @@ fn a_freed_receipt_voids_those_that_it_may_have_replaced() {
         receipts.add((0, number), copy_of(reply.as_bytes()), false, allowance);
     }
     assert_eq!(numbers_in(&receipts, 0), [3, 4]);
+}
+
+/// Gives sessions 0 and 1 three spilled receipts, of which the second is the largest, and one more.
+fn engine_with_receipts() -> Engine {
+    let (mut engine, allowance) = (engine(), Allowance { bytes_max: 4096, spill: SPILL });
+    for (number, len) in (1..).zip([100_000, 500_000, 100_000, 1]) {
+        for name in 0..2 {
+            let reply = format!("+{}\r\n", (name + number).to_string().repeat(len));
+            let receipts = &mut engine.sharding.sessions.receipts;
+            receipts.add((name, number), copy_of(reply.as_bytes()), false, allowance);
+        }
+    }
+    engine
+}
+
+#[test]
+fn a_snapshot_has_the_receipts_that_both_nodes_keep() {
+    let tight: Spill = |len, build| SPILL(len, build).filter(|_| len < 200_000);
+    let all = [1, 2, 3, 4];
+    // The receiver lacks memory, or the sender frees a session's receipts after some pieces.
+    for (spill, pieces, kept) in [
+        (SPILL, usize::MAX, [&all[..], &all]),
+        (tight, usize::MAX, [&all[2..], &all[2..]]),
+        (SPILL, 2, [&all[2..], &all]),
+    ] {
+        let (mut sender, mut written) = (engine_with_receipts(), 0);
+        let receiver = transfer(&mut sender, spill, |it| {
+            written += 1;
+            if written == pieces {
+                it.sharding.sessions.receipts.remove(0);
+            }
+        });
+        for (name, kept) in (0..).zip(kept) {
+            let mut expected = replies_in(&engine_with_receipts().sharding.sessions.receipts, name);
+            expected.retain(|number, _| kept.contains(number));
+            assert!(replies_in(&receiver.sharding.sessions.receipts, name) == expected, "{kept:?}");
+            assert_eq!(expected.len(), kept.len());
+        }
+    }
+}
+
+#[test]
+fn no_receipts_are_sent_to_the_previous_version() {
+    let mut sender = engine_with_receipts();
+    sender.set_level(Level::LOWEST);
+    assert_eq!(transfer(&mut sender, SPILL, |_| {}).sharding.sessions.receipts.bytes(), 0);
 }

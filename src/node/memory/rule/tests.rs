@@ -75,7 +75,7 @@ struct Extras {
     caches: Charge,
     base: Charge,
     clients: Charge,
-    receipts: VecDeque<Box<dyn Spilled>>,
+    receipts: VecDeque<Arc<dyn Spilled>>,
     freed: [usize; 5],
 }
 

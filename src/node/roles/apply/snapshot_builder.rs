@@ -30,7 +30,7 @@ impl SnapshotBuilder {
             number,
             granted_bytes: 0,
             written_bytes: 0,
-            writer: Writer::begin(&mut machine.engine, last_index),
+            writer: Writer::begin_for_member(&mut machine.engine, last_index),
             last_index,
             started: Instant::now(),
         };

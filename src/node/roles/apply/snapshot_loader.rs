@@ -46,7 +46,8 @@ struct Overflow {
 impl SnapshotLoader {
     pub(crate) fn begin(&mut self, transfer: u64, ledger: &Arc<Ledger>) {
         let (pools, charge) = (ledger.pools(), ledger.charge(Pool::Replication));
-        let (reader, started, ledger) = (Reader::default(), Instant::now(), Arc::clone(ledger));
+        let reader = Reader::new(super::reclaim::HOOKS.spill);
+        let (started, ledger) = (Instant::now(), Arc::clone(ledger));
         let reading =
             Reading { reader, ledger, pools, charge, started, chunks: 0, bytes: 0, overflow: None };
         *self = Self::Reading(transfer, Box::new(reading));

@@ -1,12 +1,14 @@
 //! Remote sessions that move to another node. The clients use a node of the first shard, and keys
 //! of the second.
 
+use std::cmp::Reverse;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::{slice, thread};
 
 use rustix::process::Signal;
 use support::client::{Client, Value, encode, encode_line};
 use support::cluster::check_digests;
+use support::node::Node;
 use support::permit;
 use support::process::peak_anonymous_memory;
 use support::shards::Shards;
@@ -216,8 +218,9 @@ fn a_slow_worker_gets_its_large_job_although_the_host_stops() {
     assert!(worker.receive().unwrap().elements()[1] == Value::Bulk(job));
 }
 
-/// Has each worker pop an element of `a`, and kills the host before any reply has arrived.
-fn pop_and_kill_host(shards: &mut Shards, workers: &mut [Client], pop: &str) {
+/// Has each worker pop an element of `a`, and freezes the entry node before any reply has arrived.
+/// Returns the host.
+fn pop_and_freeze(shards: &Shards, workers: &mut [Client], pop: &str) -> usize {
     let node = host(shards);
     let host = &mut shards.direct(shards.ports(1)[node]);
     let left = run(host, "LLEN a").parse::<usize>().unwrap() - workers.len();
@@ -229,6 +232,11 @@ fn pop_and_kill_host(shards: &mut Shards, workers: &mut [Client], pop: &str) {
     shards.shards[0][0].pause();
     check(host, "CLIENT UNPAUSE SCOPE NODE", "OK");
     wait::until_true("the pops", LONG, || run(host, "LLEN a") == left.to_string());
+    node
+}
+
+fn pop_and_kill_host(shards: &mut Shards, workers: &mut [Client], pop: &str) {
+    let node = pop_and_freeze(shards, workers, pop);
     shards.shards[1][node].kill();
     shards.shards[0][0].resume();
 }
@@ -242,6 +250,32 @@ fn a_job_of_megabytes_arrives_although_its_host_dies_after_the_pop() {
     pop_and_kill_host(&mut shards, slice::from_mut(&mut worker), "LPOP a");
     assert!(worker.receive().unwrap() == Value::Bulk(job));
     check(&mut worker, "LRANGE a 0 -1", "[next]");
+}
+
+#[test]
+fn jobs_arrive_although_all_nodes_of_their_shard_are_replaced_after_the_pop() {
+    let _permit = permit::heavy();
+    let log = "--raft.log-max-cache-size 1mb --raft.append-req-max-size 256kb";
+    let mut shards = start(2, 3, &format!("--memory-limit 256mb --no-leader-timeout 60000 {log}"));
+    let mut workers = [0; 2].map(|_| client(&shards, 0));
+    // Only the first is spilled.
+    let jobs = [8_000_000, 50_000].map(|len| "j".repeat(len));
+    check(&mut workers[0], &format!("RPUSH a {} {} next", jobs[0], jobs[1]), "3");
+    check(&mut workers[1], "LLEN a", "3");
+    let host = pop_and_freeze(&shards, &mut workers, "LPOP a");
+    // The pops must leave the log, or the new nodes would run them too.
+    let write = format!("SET {{a}}2 {}", "x".repeat(2 << 20));
+    check(&mut shards.direct(shards.ports(1)[host]), &write, "OK");
+    for node in shards.shards[1].others(&[host]).into_iter().chain([host]) {
+        shards.restart(1, node);
+        shards.shards[1].iter().for_each(Node::wait_ready);
+        assert!(shards.shards[1][node].log().contains("restored snapshot"));
+    }
+    shards.shards[0][0].resume();
+    let mut received = workers.each_mut().map(next);
+    received.sort_by_key(|it| Reverse(it.len()));
+    assert!(received == jobs, "{:.200} and {:.200}", received[0], received[1]);
+    check(&mut workers[0], "LRANGE a 0 -1", "[next]");
 }
 
 /// Leaves it little memory for replies, at a limit of 256 MiB. Returns a client.
