@@ -381,6 +381,19 @@ fn a_source_may_come_back_and_may_be_another(layout: Layout) {
     assert_eq!(here.call("GET k"), Value::bulk("own"));
 }
 
+/// With the split layout, another thread checks the next command.
+#[test]
+fn writes_are_accepted_as_soon_as_the_reply_allows_them() {
+    let (cluster, nobody) = (Cluster::start_many(1, Layout::Split, ""), free_ports(1));
+    let mut here = cluster.client(0);
+    for permission in ["CONFIG SET replica-read-only no", "REPLICAOF NO ONE"].repeat(300) {
+        assert_eq!(here.call("CONFIG SET replica-read-only yes"), Value::ok());
+        assert!(here.call(&format!("REPLICAOF 127.0.0.1 {nobody}")).text().starts_with("OK"));
+        assert!(here.call("SET k v").text().starts_with("READONLY "));
+        assert_eq!([permission, "SET k v"].map(|it| here.call(it)), [Value::ok(), Value::ok()]);
+    }
+}
+
 fn a_command_that_cannot_be_applied_fails_the_import(layout: Layout) {
     let cluster = Cluster::start(layout);
     let source = start_source("--databases 20");

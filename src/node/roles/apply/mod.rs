@@ -575,11 +575,9 @@ impl ApplyRole {
             outbox.publish_users(engine);
         }
         if engine.has_news_for_node() {
-            outbox.publish_settings(engine);
-            outbox.publish_import(engine);
             // Subscribers must get a slot's messages before they are told that it has moved.
             responder.pushes.send_published(engine, outbox);
-            outbox.publish_shard(engine);
+            outbox.publish_news(engine);
         }
         if engine.inbox.has_news() {
             if std::mem::take(&mut engine.inbox.has_pause_changed) {
@@ -637,9 +635,7 @@ impl ApplyRole {
         log::info!("restored snapshot at index {}", machine.applied_index());
         let engine = &mut machine.engine;
         outbox.publish_users(engine);
-        outbox.publish_settings(engine);
-        outbox.publish_import(engine);
-        outbox.publish_shard(engine);
+        outbox.publish_news(engine);
         if engine.pause != shared.clients.pause.of_cluster() {
             shared.clients.pause.follow(engine.pause);
         }

@@ -102,9 +102,17 @@ impl Outbox {
         }
     }
 
-    /// Publishes changes to the cluster-wide settings, the backup history and the shard's revision.
+    /// Publishes what [`Engine::has_news_for_node`] reports. This must precede the reply to the
+    /// command that caused it, since the client's next command may depend on it.
     #[cold]
-    pub(crate) fn publish_settings(&self, engine: &mut Engine) {
+    pub(crate) fn publish_news(&mut self, engine: &mut Engine) {
+        self.publish_settings(engine);
+        self.publish_import(engine);
+        self.publish_shard(engine);
+    }
+
+    /// Publishes changes to the cluster-wide settings, the backup history and the shard's revision.
+    fn publish_settings(&self, engine: &mut Engine) {
         if let Some(settings) = engine.take_settings_change() {
             self.shared.apply.has_cluster_settings.store(settings.is_founded(), Release);
             self.settings.adopt(settings);
@@ -116,8 +124,7 @@ impl Outbox {
     }
 
     /// Tells the import thread how far it is applied, and the net roles whether clients may write.
-    #[cold]
-    pub(crate) fn publish_import(&mut self, engine: &mut Engine) {
+    fn publish_import(&mut self, engine: &mut Engine) {
         import::note_read_only(&self.shared.jobs.importing, engine.keyspace.is_read_only());
         let is_behind = engine.keyspace.is_compression_behind();
         if let Some(state) = engine.take_import_change() {
@@ -128,8 +135,7 @@ impl Outbox {
     }
 
     /// Publishes the state of the shard if it has changed.
-    #[cold]
-    pub(crate) fn publish_shard(&self, engine: &mut Engine) {
+    fn publish_shard(&self, engine: &mut Engine) {
         if engine.take_shard_change() {
             self.shared.shards.bus.functions.store(engine.scripts.libraries.digest(), Relaxed);
             let shard = engine.sharding.shard().cloned();

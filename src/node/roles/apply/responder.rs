@@ -313,10 +313,8 @@ impl Responder {
         }
         outbox.publish_users(engine);
         outbox.publish_read_only_scripts(engine);
-        // A client that changes a setting or the shard must see the new state after the reply.
         if engine.has_news_for_node() {
-            outbox.publish_settings(engine);
-            outbox.publish_shard(engine);
+            outbox.publish_news(engine);
         }
         self.pacer.count_forced(forced_bytes);
         self.pacer.count(reply.written(), &outbox.shared.net)
