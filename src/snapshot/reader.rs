@@ -58,6 +58,7 @@ pub struct Reader {
     state: State,
     next_sequence: u64,
     spill: Spill,
+    spilled_bytes: usize,
 }
 
 enum State {
@@ -169,7 +170,7 @@ fn restore_section(engine: &mut Engine, content: &ArchivedContent) -> Result<(),
 
 impl Reader {
     pub(crate) fn new(spill: Spill) -> Self {
-        Self { state: State::Empty, next_sequence: ENGINE_SEQUENCE, spill }
+        Self { state: State::Empty, next_sequence: ENGINE_SEQUENCE, spill, spilled_bytes: 0 }
     }
 
     /// Reads the next chunk. The reader cannot be used after an error.
@@ -213,6 +214,7 @@ impl Reader {
             }
             (State::Loading(mut loading), ArchivedContent::SpilledReceipts(section)) => {
                 section.restore(&mut loading.engine.sharding.sessions.receipts, self.spill);
+                self.spilled_bytes += bytes.len();
                 State::Loading(loading)
             }
             (State::Loading(loading), ArchivedContent::End { keys }) => {
@@ -239,6 +241,11 @@ impl Reader {
             }
             State::Empty | State::Ended(None) => 0,
         }
+    }
+
+    /// The size of the chunks with spilled receipts, whose memory the node has accounted for.
+    pub(crate) fn spilled_bytes(&self) -> usize {
+        self.spilled_bytes
     }
 
     /// Returns the engine. Precondition: the last chunk was read.

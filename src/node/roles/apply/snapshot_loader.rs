@@ -114,7 +114,8 @@ impl Reading {
         self.bytes += chunk.len() as u64;
         let Some(Overflow { in_use, chunk_bytes, loaded_bytes }) = self.overflow else {
             let progress = self.reader.read(chunk)?;
-            self.charge.set(self.reader.footprint().max(self.bytes as usize));
+            let state_bytes = self.bytes as usize - self.reader.spilled_bytes();
+            self.charge.set(self.reader.footprint().max(state_bytes));
             return Ok(progress);
         };
         if !is_last_chunk(chunk, self.chunks - 1)? {
