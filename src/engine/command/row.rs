@@ -554,6 +554,12 @@ impl CommandSpec {
         self.flags.intersects(Flags::READONLY.union(Flags::NO_MANDATORY_KEYS)) || self.returns_data
     }
 
+    /// Like [`Self::gives_data`], including the pops that can block.
+    #[inline]
+    pub(crate) fn gives_or_awaits_data(&self) -> bool {
+        self.gives_data() || self.flags.contains(Flags::BLOCKING) && !self.may_lock()
+    }
+
     pub(crate) fn is_write(&self) -> bool {
         self.flags.contains(Flags::WRITE)
     }

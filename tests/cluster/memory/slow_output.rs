@@ -315,6 +315,13 @@ fn slow_workers_keep_their_jobs_while_the_store_fills_up() {
     assert_eq!(evicted(&cluster), 0);
 }
 
+fn contains(reply: &Value, job: &[u8]) -> bool {
+    match reply {
+        Value::Array(parts) => parts.iter().any(|it| contains(it, job)),
+        other => matches!(other, Value::Bulk(it) if it == job),
+    }
+}
+
 /// The last workers are held until the earlier ones count as stalled.
 #[test]
 fn workers_that_stop_reading_keep_their_jobs_and_do_not_hold_up_the_others() {
@@ -323,9 +330,10 @@ fn workers_that_stop_reading_keep_their_jobs_and_do_not_hold_up_the_others() {
     let (mut producer, job) = (cluster.client(0), vec![b'j'; MB]);
     let script = "EVAL return(redis.call('LPOP',KEYS[1])) 1 jobs";
     let transaction = "MULTI; LINDEX jobs 0; DEL jobs; EXEC";
-    let kinds = [("LPOP jobs", 0), ("BLPOP jobs 0", 0), (script, 0), (transaction, 3)];
+    let queued = "MULTI; BLPOP jobs 0; EXEC";
+    let kinds = [("LPOP jobs", 0), ("BLPOP jobs 0", 0), (script, 0), (transaction, 3), (queued, 2)];
     let mut workers = Vec::new();
-    for (commands, earlier_replies) in kinds.repeat(7) {
+    for (commands, earlier_replies) in kinds.repeat(6) {
         assert_eq!(producer.call_argv(&[b"RPUSH", b"jobs", &job]), Value::Integer(1));
         let mut worker = connect(&cluster, "PING");
         worker.send(&Vec::from_iter(commands.split("; ").flat_map(encode_line))).unwrap();
@@ -334,9 +342,7 @@ fn workers_that_stop_reading_keep_their_jobs_and_do_not_hold_up_the_others() {
     }
     for (mut worker, earlier_replies) in workers {
         (0..earlier_replies).for_each(|_| drop(worker.receive()));
-        let reply = worker.receive().unwrap();
-        let parts = if let Value::Array(parts) = reply { parts } else { vec![reply] };
-        assert!(parts.contains(&Value::Bulk(job.clone())));
+        assert!(contains(&worker.receive().unwrap(), &job));
     }
     assert_eq!(evicted(&cluster), 0);
 }

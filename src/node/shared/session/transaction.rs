@@ -209,7 +209,7 @@ impl Transaction {
             return Err(CommandError::text("ERR transaction is too large"));
         }
         let spec = spec(id);
-        self.gives_data |= spec.gives_data();
+        self.gives_data |= spec.gives_or_awaits_data();
         match spec.handler {
             Handler::Node(NodeCommand::Config) if changes_cluster(argv) => {
                 // Cluster-wide settings must change in order with the data commands, so they go

@@ -318,6 +318,35 @@ fn a_stopping_host_waits_for_a_remote_worker_only_while_that_reads() {
 }
 
 #[test]
+fn a_full_node_keeps_the_remote_workers_that_stop_reading_a_blocking_pop() {
+    const WORKERS: usize = 200;
+    let _permit = permit::whole_machine();
+    let shards = start(2, 1, "--memory-limit 256mb --layout split");
+    let (mut producer, job) = (fill_entry_node(&shards), vec![b'j'; 400_000]);
+    for len in 1..=WORKERS {
+        assert_eq!(producer.call_argv(&[b"RPUSH", b"a", &job]), (len as i64).into());
+    }
+    let mut workers = [(); WORKERS].map(|()| connect(&shards.shards[0], "PING"));
+    for worker in &mut workers {
+        worker.send_command("BLPOP a 0");
+        worker.socket().peek(&mut [0]).unwrap();
+    }
+    // The data takes the memory that is left.
+    for key in 0..25 {
+        run(&mut producer, &format!("SETRANGE {{b}}more{key} 999999 x"));
+    }
+    // Other clients would be disconnected after 3 s.
+    wait::rest(std::time::Duration::from_secs(5));
+    let reply = &encode(&[b"a", &job]);
+    thread::scope(|scope| {
+        for worker in &workers {
+            scope.spawn(|| expect(worker, reply, || false).unwrap());
+        }
+    });
+    assert!(peak_anonymous_memory(shards.shards[0][0].pid()) < 256 << 20);
+}
+
+#[test]
 fn slow_workers_on_a_full_node_get_all_their_jobs_although_the_host_dies() {
     const WORKERS: usize = 180;
     let _permit = permit::whole_machine();

@@ -370,7 +370,7 @@ impl Forwarding {
         if may_block(spec, argv) {
             plain.blocked_at_ms = Some(env.now.monotonic_ms);
         }
-        if spec.gives_data() && spec.changes(argv) {
+        if spec.gives_or_awaits_data() && spec.changes(argv) {
             client.window.writes.add();
         }
         if matches!(plan, Plan::Keyspace(_) | Plan::Server(_)) || may_block(spec, argv) {

@@ -311,7 +311,7 @@ impl Effects {
             Categories::LIST.union(Categories::SORTEDSET).union(Categories::STREAM);
         let (Request { spec: own, argv, .. }, mut effects) = (request, Self::default());
         let mut add = |it: &CommandSpec, arguments: &[&[u8]], bytes: usize| {
-            if it.gives_data() {
+            if it.gives_or_awaits_data() {
                 effects.source.get_or_insert_with(|| source_of(it, arguments));
             }
             let is_large = bytes > SMALL_REPLY_BYTES;
