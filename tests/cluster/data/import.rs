@@ -381,16 +381,26 @@ fn a_source_may_come_back_and_may_be_another(layout: Layout) {
     assert_eq!(here.call("GET k"), Value::bulk("own"));
 }
 
-/// With the split layout, another thread checks the next command.
+/// Other nodes may be behind, and with the split layout so may the threads of the same node.
 #[test]
 fn writes_are_accepted_as_soon_as_the_reply_allows_them() {
-    let (cluster, nobody) = (Cluster::start_many(1, Layout::Split, ""), free_ports(1));
-    let mut here = cluster.client(0);
-    for permission in ["CONFIG SET replica-read-only no", "REPLICAOF NO ONE"].repeat(300) {
+    let (cluster, nobody) = (Cluster::start(Layout::Split), free_ports(1));
+    let (mut here, mut writers) = (cluster.client(0), [0, 1, 2].map(|it| cluster.client(it)));
+    let permissions = ["CONFIG SET replica-read-only no", "REPLICAOF NO ONE"].repeat(150);
+    let migrate = format!("MIGRATE 127.0.0.1 {nobody} none 0 1000");
+    for (round, permission) in permissions.into_iter().enumerate() {
+        let writer = &mut writers[round % 3];
         assert_eq!(here.call("CONFIG SET replica-read-only yes"), Value::ok());
         assert!(here.call(&format!("REPLICAOF 127.0.0.1 {nobody}")).text().starts_with("OK"));
-        assert!(here.call("SET k v").text().starts_with("READONLY "));
-        assert_eq!([permission, "SET k v"].map(|it| here.call(it)), [Value::ok(), Value::ok()]);
+        assert!(here.call(&migrate).text().starts_with("READONLY "));
+        assert!(writer.call("SET k v").text().starts_with("READONLY "));
+        let [_, _, aborted] = ["MULTI", "SET k v", "EXEC"].map(|it| writer.call(it).text());
+        assert!(aborted.starts_with("EXECABORT ") && aborted.contains("READONLY "), "{aborted}");
+        assert_eq!(here.call(permission), Value::ok());
+        match round % 4 {
+            0 | 1 => assert_eq!(writer.call("SET k v"), Value::ok()),
+            _ => assert_eq!(here.call(&migrate).text(), "NOKEY"),
+        }
     }
 }
 

@@ -78,7 +78,11 @@ pub(crate) fn check(
     if session.monitors && spec.flags.intersects(on_data) {
         return Some(CommandError::text("ERR Replica can't interact with the keyspace"));
     }
-    if spec.is_write() && shared.jobs.importing.refuses_writes() {
+    // This node may be behind, so the engine decides on its own commands.
+    if !matches!(spec.handler, Handler::Engine(_))
+        && spec.is_write()
+        && shared.jobs.importing.refuses_writes()
+    {
         return Some(refusal_while_importing(env));
     }
     if runs_here
