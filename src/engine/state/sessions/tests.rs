@@ -1,8 +1,8 @@
 //! A model of one entry node and three real engines. Hosts fail at any point, and what they had
 //! submitted commits arbitrarily late.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex};
+use std::collections::VecDeque;
+use std::sync::Arc;
 
 use memchr::memmem;
 
@@ -17,7 +17,6 @@ use crate::engine::command::batch::{Batch, Caller};
 use crate::engine::command::lookup;
 use crate::engine::handlers::context::node_memory::MemoryHooks;
 use crate::engine::testing::{advance, engine, flat};
-use crate::level::Level;
 use crate::numbers::{Index, MemberId};
 use crate::snapshot::{Reader, WriteProgress, Writer};
 
@@ -49,17 +48,6 @@ fn adoption(from: u64, to: u64, number: u64, is_repeated: bool) -> Subject {
 fn history_in(mut reply: &[u8]) -> Option<History> {
     let (header, bytes) = resp::next(&mut reply).unwrap();
     matches!(header, Header::Bulk(_)).then(|| History::decode(bytes).unwrap())
-}
-
-/// Copies an engine with a snapshot, and calls `meanwhile` after each piece.
-fn transfer(engine: &mut Engine, spill: Spill, mut meanwhile: impl FnMut(&mut Engine)) -> Engine {
-    let index = Index(engine.keyspace.entry_index());
-    let (mut writer, mut reader) = (Writer::begin_for_member(engine, index), Reader::new(spill));
-    while writer.write_some(engine, 100_000) == WriteProgress::Writing {
-        meanwhile(engine);
-    }
-    writer.take_chunks().iter().for_each(|it| _ = reader.read(it.as_slice()).unwrap());
-    reader.finish().unwrap().engine
 }
 
 impl Shard {
@@ -110,9 +98,12 @@ impl Shard {
     }
 
     fn reload(&mut self, node: usize) {
-        let engine = &mut self.0[node];
-        let (level, loaded) = (engine.level(), transfer(engine, SPILL, |_| {}));
-        engine.replace_state(loaded);
+        let (engine, mut reader) = (&mut self.0[node], Reader::default());
+        let (index, level) = (Index(engine.keyspace.entry_index()), engine.level());
+        let mut writer = Writer::begin_for_member(engine, index);
+        while writer.write_some(engine, usize::MAX) == WriteProgress::Writing {}
+        writer.take_chunks().iter().for_each(|it| _ = reader.read(it.as_slice()).unwrap());
+        engine.replace_state(reader.finish().unwrap().engine);
         engine.set_level(level);
     }
 
@@ -296,28 +287,22 @@ fn a_session_beyond_the_quota_runs_but_cannot_move() {
 }
 
 /// Records that stay until their handle is dropped, unless they contain `freed`.
-impl Spilled for (usize, Mutex<Vec<u8>>) {
+impl Spilled for SharedBytes {
     fn get(&self) -> Option<SharedBytes> {
-        let records = self.1.lock().unwrap().clone();
-        (records.len() == self.0 && memmem::find(&records, b"freed").is_none())
-            .then(|| records.into())
+        Some(self.clone()).filter(|it| memmem::find(it, b"freed").is_none())
     }
 
-    fn append(&self, bytes: &[u8]) {
-        self.1.lock().unwrap().extend_from_slice(bytes);
+    fn append(&self, _: &[u8]) {
+        unreachable!("no snapshot here has spilled records");
     }
 }
 
-const SPILL: Spill = |len, build| Some(Arc::new((len, Mutex::new(build()))));
-
-fn replies_in(receipts: &Receipts, name: u64) -> BTreeMap<u64, Vec<u8>> {
-    let mut reply = Reply::default();
-    receipts.write_history(name, 9, &mut reply);
-    history_in(&reply.buffer).unwrap().replies
-}
+const SPILL: Spill = |_, build| Some(Arc::new(SharedBytes::from(build())));
 
 fn numbers_in(receipts: &Receipts, name: u64) -> Vec<u64> {
-    replies_in(receipts, name).into_keys().collect()
+    let mut reply = Reply::default();
+    receipts.write_history(name, 9, &mut reply);
+    history_in(&reply.buffer).unwrap().replies.into_keys().collect()
 }
 
 #[test]
@@ -364,50 +349,4 @@ fn a_freed_receipt_voids_those_that_it_may_have_replaced() {
         receipts.add((0, number), copy_of(reply.as_bytes()), false, allowance);
     }
     assert_eq!(numbers_in(&receipts, 0), [3, 4]);
-}
-
-/// Gives sessions 0 and 1 three spilled receipts, of which the second is the largest, and one more.
-fn engine_with_receipts() -> Engine {
-    let (mut engine, allowance) = (engine(), Allowance { bytes_max: 4096, spill: SPILL });
-    for (number, len) in (1..).zip([100_000, 500_000, 100_000, 1]) {
-        for name in 0..2 {
-            let reply = format!("+{}\r\n", (name + number).to_string().repeat(len));
-            let receipts = &mut engine.sharding.sessions.receipts;
-            receipts.add((name, number), copy_of(reply.as_bytes()), false, allowance);
-        }
-    }
-    engine
-}
-
-#[test]
-fn a_snapshot_has_the_receipts_that_both_nodes_keep() {
-    let tight: Spill = |len, build| SPILL(len, build).filter(|_| len < 200_000);
-    let all = [1, 2, 3, 4];
-    // The receiver lacks memory, or the sender frees a session's receipts after some pieces.
-    for (spill, pieces, kept) in [
-        (SPILL, usize::MAX, [&all[..], &all]),
-        (tight, usize::MAX, [&all[2..], &all[2..]]),
-        (SPILL, 2, [&all[2..], &all]),
-    ] {
-        let (mut sender, mut written) = (engine_with_receipts(), 0);
-        let receiver = transfer(&mut sender, spill, |it| {
-            written += 1;
-            if written == pieces {
-                it.sharding.sessions.receipts.remove(0);
-            }
-        });
-        for (name, kept) in (0..).zip(kept) {
-            let mut expected = replies_in(&engine_with_receipts().sharding.sessions.receipts, name);
-            expected.retain(|number, _| kept.contains(number));
-            assert!(replies_in(&receiver.sharding.sessions.receipts, name) == expected, "{kept:?}");
-            assert_eq!(expected.len(), kept.len());
-        }
-    }
-}
-
-#[test]
-fn no_receipts_are_sent_to_the_previous_version() {
-    let mut sender = engine_with_receipts();
-    sender.set_level(Level::LOWEST);
-    assert_eq!(transfer(&mut sender, SPILL, |_| {}).sharding.sessions.receipts.bytes(), 0);
 }

@@ -5,6 +5,9 @@
 //! middle of an entry. The largest go first, so that one client's huge replies cannot displace the
 //! jobs of all others. Among those of similar size, the oldest are the most likely to have arrived.
 
+#[cfg(test)]
+mod tests;
+
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -131,84 +134,5 @@ impl Spilled for Handle {
 impl Drop for Handle {
     fn drop(&mut self) {
         self.ledger.receipts.lock().remove(self.rank);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::{Arc, LazyLock};
-
-    use super::Ledger;
-    use crate::engine::base::pools::Pool;
-    use crate::node::memory::Bound;
-
-    const MIB: usize = 1 << 20;
-
-    fn charged(ledger: &Ledger) -> u64 {
-        Pool::ALL.iter().map(|it| ledger.used(*it) as u64).sum()
-    }
-
-    #[test]
-    fn receipts_take_free_memory_and_the_oldest_give_it_back() {
-        static LEDGER: LazyLock<Arc<Ledger>> =
-            LazyLock::new(|| Ledger::with_gauge(256 << 20, || charged(&LEDGER)));
-        let spill = |len| LEDGER.spill(len, &mut || vec![0; len]);
-        let mut data = LEDGER.charge(Pool::State);
-        data.set(100 * MIB);
-        let all = [(); 12].map(|()| spill(10 * MIB).unwrap());
-        let first_kept = || all.iter().take_while(|it| it.get().is_none()).count();
-        assert_eq!(first_kept(), 2);
-        // Neither an oversized one nor a request that fits displaces any.
-        assert!(spill(120 * MIB).is_none() && LEDGER.make_room(20 * MIB, Bound::Limit));
-        assert_eq!(first_kept(), 2);
-        assert!(LEDGER.make_room(50 * MIB, Bound::Limit));
-        assert_eq!(first_kept(), 7);
-        // They keep their share of the pool, except from a request that would fit without them.
-        data.set(200 * MIB);
-        LEDGER.receipts.give_way(&LEDGER, 0);
-        assert!(!LEDGER.make_room(50 * MIB, Bound::Limit));
-        assert_eq!(first_kept(), 11);
-        assert!(LEDGER.make_room(40 * MIB, Bound::Limit));
-        assert_eq!(first_kept(), 12);
-        data.set(240 * MIB);
-        drop(spill(MIB).unwrap());
-        assert_eq!(LEDGER.used(Pool::Replication), 0);
-    }
-
-    #[test]
-    fn receipts_of_megabytes_displace_only_each_other() {
-        static LEDGER: LazyLock<Arc<Ledger>> =
-            LazyLock::new(|| Ledger::with_gauge(256 << 20, || charged(&LEDGER)));
-        let spill = |len| LEDGER.spill(len, &mut || vec![0; len]);
-        let mut data = LEDGER.charge(Pool::State);
-        data.set(180 * MIB);
-        let job = spill(100_000).unwrap();
-        let large = [(); 20].map(|()| spill(4 * MIB).unwrap());
-        assert_eq!([&job, &large[0], &large[19]].map(|it| it.get().is_some()), [true, false, true]);
-        // Once only small ones are left, a large one is not kept.
-        let jobs = [(); 600].map(|()| spill(100_000).unwrap());
-        let kept = || jobs.iter().filter(|it| it.get().is_some()).count();
-        let before = kept();
-        assert!(large[19].get().is_none() && spill(4 * MIB).is_none() && kept() == before);
-    }
-
-    #[test]
-    fn an_arriving_receipt_is_charged_at_once_and_readable_when_complete() {
-        let ledger = Ledger::with_gauge(256 << 20, || 0);
-        let receipt = ledger.spill(MIB, &mut Vec::new).unwrap();
-        receipt.append(&vec![0; MIB - 1]);
-        receipt.append(b"too long");
-        assert!(receipt.get().is_none() && ledger.used(Pool::Replication) > MIB);
-        receipt.append(b"!");
-        assert_eq!(receipt.get().map(|it| (it.len(), it[MIB - 1])), Some((MIB, b'!')));
-    }
-
-    #[test]
-    fn no_request_takes_the_last_receipts() {
-        static LEDGER: LazyLock<Arc<Ledger>> =
-            LazyLock::new(|| Ledger::with_gauge(256 << 20, || charged(&LEDGER)));
-        let job = LEDGER.spill(MIB, &mut || vec![0; MIB]).unwrap();
-        let free = LEDGER.pools().disconnect_above() as usize;
-        assert!(!LEDGER.make_room(free - MIB / 2, Bound::Limit) && job.get().is_some());
     }
 }
